@@ -28,7 +28,7 @@ from girginosvm.http.pages.static import SECURITY_HEADERS
 
 HEARTBEAT_S: Final = 15.0
 _QUEUE_SIZE: Final = 256
-# After a write to a user of single projects, whom most changes do not concern. Those of this time go into one write.
+# Most changes do not concern a user of single projects. So such a stream pauses after each write, and gathers them.
 _PAUSE_S: Final = 0.25
 _MAX_SUBSCRIBERS: Final = 200  # open streams in total, and of one user
 _MAX_PER_USER: Final = 20

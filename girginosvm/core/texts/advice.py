@@ -41,7 +41,7 @@ def advice_for(text: str, closed: ClosedOptions, command: str = "") -> str:
 
 
 def _first_closed(clause: str, closed: ClosedOptions, command: str) -> int | None:
-    """Return where a clause first names what is closed. One that says what an administrator does is in order."""
+    """Return where a clause first names a closed command or option, unless the clause is about an administrator."""
     if "an administrator" in clause:
         return None
     starts = [found.start() for found in COMMAND.finditer(clause) if _is_closed(found[1], closed)]

@@ -96,3 +96,21 @@ def test_disk_stays_in_the_project_that_its_vm_had_when_it_was_retained():
             run.cluster.engine.run(REGISTRY.commands["DeleteDisk"](disk=disk.id), actor=team_of(run))
 
     run_sequence(sequence, settles=False)
+
+
+def test_node_of_a_retained_disk_does_not_take_a_vm_out_of_the_locations_of_its_plan():
+    async def sequence(run):
+        await add_team(run)
+        node = run.find_vm("cart").node
+        other = next(each.name for each in run.cluster.list("ListNodes") if each.name != node)
+        await run.do("SetNodeTags", node=other, tags=["ankara"])
+        await run.do("AddPlan", name="small", vcpu=1, memory_mb=256, disk_gb=1)
+        await run.do("SetPlanContents", plan="small", locations=["ankara"])
+        await run.do("AddOffers", plans=["small"])
+        assert await as_team(run, "DestroyVm", vm="cart", force=True) == ""
+        new = {"name": "again", "image": "linux", "plan": "small", "project": "shop", "node": node, "start": False}
+        assert await as_team(run, "CreateVm", **new) == "permission-missing"
+        await run.do("SetNodeTags", node=node, tags=["ankara"])
+        assert await as_team(run, "CreateVm", **new) == ""
+
+    run_sequence(sequence, settles=False)

@@ -157,3 +157,18 @@ async def test_lists_have_what_is_offered_or_used_and_all_without_the_safeguard(
     await run.do("SetSafeguard", safeguard="team-offers", enabled=False)
     assert (team.names("ListNetworks"), "vds-1" in team.names("ListPlans")) == (["default", "databases"], True)
     await team.do("CreateVm", **CART)
+
+
+@with_destination
+async def test_retained_disk_goes_to_another_project_only_with_an_offer_of_its_pool(run):
+    team = await Team.create(run)
+    await step(run, "CreateVm", **CART | {"name": "news", "project": "blog", "node": run.find_vm("cart").node})
+    for _ in range(2):
+        await step(run, "AddDisk", vm="cart", size_gb=1)
+        await step(run, "DetachDisk", vm="cart", number=1)
+    first, second = run.cluster.list("ListDisks")
+    await team.offer("RemoveOffers", pools="default")
+    assert await team.lacks("AttachDisk", vm="news", disk=first.id) == "pool default"
+    await team.do("AttachDisk", vm="cart", disk=first.id)
+    await team.offer(project="blog", pools="default")
+    await team.do("AttachDisk", vm="news", disk=second.id)

@@ -10,7 +10,7 @@ from girginosvm.features.administration.event.queries import FollowEvents, event
 from girginosvm.features.administration.event.responses import Event
 from girginosvm.state.reader import Reader, ReaderPool
 
-# These must include all whom ``visible_rows`` shows an event of the entry ?1.
+# The result must include every user and token to whom ``visible_rows`` shows an event of the log entry ?1.
 _AUDIENCE: Final = """WITH objects (id) AS (
     SELECT subject_id FROM event WHERE log_index = ?1 AND +noun = 'vm'
     UNION SELECT object FROM event_owner WHERE log_index = ?1),

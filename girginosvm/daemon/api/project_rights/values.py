@@ -11,12 +11,15 @@ from girginosvm.features.administration.batch.cancellation import CancelOperatio
 from girginosvm.features.backup.vm_backup.commands import CancelVmBackup, RemoveVmBackup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.queries import PreviewRestore
+from girginosvm.features.cluster.node.tags import nodes_with
 from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.firewall.rules import named_groups
 from girginosvm.features.network.firewall.service import get_firewall
 from girginosvm.features.tenants.self_service.offer_checks import not_offered
+from girginosvm.features.vm.order.locations import allowed_locations
 from girginosvm.features.vm.schedule.commands import AddSchedule
 from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.placement_preview import PreviewPlacement
 from girginosvm.state.reader import Reader
 
 
@@ -35,6 +38,8 @@ def require_open_values(reader: Reader, request: Request, actor: Actor) -> None:
             _require_no_new_group(reader, request)
         case AddSchedule(what="drill"):
             raise closed_field("action", "drill")
+        case CreateVm() | PreviewPlacement() if request.node:
+            _require_node_of_plan(reader, request.node, request.plan)
         case RestoreBackup():
             _require_usable_networks(reader, request.backup, list(request.networks))
         case PreviewRestore():
@@ -55,6 +60,12 @@ def require_offered_defaults(reader: Reader, request: Request, projects: tuple[s
         return
     if needs_offers(reader) and "default" not in usable(reader, "network", request.project).values():
         raise not_offered(reader, "network", "default", request.project, "network")
+
+
+def _require_node_of_plan(reader: Reader, node: str, plan: str) -> None:
+    """A team may name the node of its retained disk. Only an operator may name one outside the locations of a plan."""
+    if (locations := allowed_locations(reader, plan, "")) and node not in nodes_with(reader, locations):
+        raise closed_field("node")
 
 
 def _require_own_operation(reader: Reader, operation: str, actor: Actor) -> None:

@@ -5,12 +5,25 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.state.records import Database, Record
+from girginosvm.state.sqlite import Row
 
 # A condition for rows with the column ``project``, which has the name of a project.
 IS_OF_CUSTOMER: Final = "EXISTS (SELECT 1 FROM project p WHERE p.name = project AND p.customer IS NOT NULL)"
 # The same for the projects in which tenants or teams choose the names of VMs. ``default`` is always the operator's.
 IS_NAMED_BY_OTHERS: Final = f"""({IS_OF_CUSTOMER}
   OR project <> 'default' AND project IN (SELECT g.project FROM access_grant g WHERE g.role <> 'viewer'))"""
+
+
+def meant_by_name(vms: list[Row]) -> list[Row]:
+    """Return those of the VMs with one name that this name means without a project. Several make it ambiguous.
+
+    The operator's VM goes before that of a customer, and the VM in ``default`` before that of a team. No other project
+    goes before a team's, which may be the operator's own with a token for a script.
+    Each row has ``project``, ``is_own`` (not ``IS_NAMED_BY_OTHERS``) and ``is_sold`` (``IS_OF_CUSTOMER``).
+    """
+    own = [vm for vm in vms if vm["is_own"]]
+    has_no_team = all(vm["is_own"] or vm["is_sold"] for vm in vms)
+    return own if own and (has_no_team or any(vm["project"] == "default" for vm in own)) else vms
 
 
 class Customer(Record, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS
+from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS, IS_OF_CUSTOMER, meant_by_name
 from girginosvm.features.backup.copies.service import request_copy
 from girginosvm.features.backup.destination.records import StoredDestination, get_destination
 from girginosvm.features.backup.destination.service import DestinationRef, require_writable
@@ -21,11 +21,9 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-# An ID comes before a name, and a name of the operator before one that a tenant or a team has chosen.
-_FORMER_VMS_SQL: Final = f"""WITH found (vm, rank) AS (SELECT vm, 0 FROM vm_backup WHERE vm = ?1
-  UNION SELECT vm, 1 + {IS_NAMED_BY_OTHERS} FROM vm_backup
-  WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name) AND vm NOT IN (SELECT id FROM vm))
-SELECT vm FROM found WHERE rank = (SELECT min(rank) FROM found) ORDER BY 1 LIMIT 5"""
+_FORMER_VMS_SQL: Final = f"""SELECT DISTINCT vm, project, NOT {IS_NAMED_BY_OTHERS} AS is_own,
+  {IS_OF_CUSTOMER} AS is_sold FROM vm_backup
+  WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name) AND vm NOT IN (SELECT id FROM vm)"""
 _NODES_SQL: Final = """SELECT node FROM vm_backup WHERE destination = ?1 AND ?2 IN ('', vm)
 UNION SELECT node FROM center_backup WHERE destination = ?1 AND ?2 = '' ORDER BY 1 LIMIT 2"""
 
@@ -78,7 +76,12 @@ class CopyBackups(Command, frozen=True, kw_only=True):
     def find_deleted(cls, reader: Reader, resource: str, text: str) -> str | None:
         """Backups outlive their VM. A name has to be that of only one."""
         name = text.strip().lower()
-        found: list[str] = reader.column(_FORMER_VMS_SQL, (name, name.rpartition("/")[2])) if resource == "vm" else []
+        if resource != "vm":
+            return None
+        if reader.one("SELECT 1 FROM vm_backup WHERE vm = ? LIMIT 1", (name,)):
+            return name
+        rows = meant_by_name(reader.all(_FORMER_VMS_SQL, (name, name.rpartition("/")[2])))
+        found: list[str] = sorted({row["vm"] for row in rows})[:5]
         if len(found) > 1:
             detail = phrase(
                 "several deleted VMs had the name {name}; name one by its ID: {ids}", name=name, ids=", ".join(found)

@@ -10,7 +10,7 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS
+from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS, IS_OF_CUSTOMER
 from girginosvm.features.backup.cluster_restore.lines import own_cluster, with_lines
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import DestinationRef
@@ -45,8 +45,8 @@ FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = 
 # ?1 is what the user has given, and ?2 the name in it. The subquery only lets SQLite use an index.
 _IS_OF_VM: Final = """vm IN (VALUES (?1) UNION SELECT id FROM vm WHERE name = ?2 UNION SELECT vm FROM vm_backup
   WHERE vm_name = ?2) AND ?1 IN (vm, vm_name, lower(project) || '/' || vm_name)"""
-_IS_OWN_NAME: Final = f"""SELECT 1 FROM (SELECT project FROM vm WHERE name = ?1
-  UNION ALL SELECT project FROM vm_backup WHERE vm_name = ?1) WHERE NOT {IS_NAMED_BY_OTHERS} LIMIT 1"""
+_OWN_PROJECTS_WITH_NAME: Final = f"""SELECT project FROM (SELECT project FROM vm WHERE name = ?1
+  UNION SELECT project FROM vm_backup WHERE vm_name = ?1) WHERE NOT {IS_NAMED_BY_OTHERS}"""
 _SAME_NAMES: Final = ("id", "vm", "vm_name", "project", "cluster", "destination", "state", "consistency", "policy")
 _COLUMNS: Final = {
     **{name: name for name in (*_SAME_NAMES, "size_bytes", "read_bytes", "sent_bytes", "protected", "vm_exists")},
@@ -212,9 +212,10 @@ class ListVmBackups(ListQuery, frozen=True, kw_only=True):
         if not self.vm:
             return _page(reader, self, "true")
         vm = self.vm.strip().lower()
-        # A VM of a tenant or a team with the same name must not get among the backups of the operator's own.
-        is_own = not reader.row_filter and reader.one(_IS_OWN_NAME, (vm,))
-        condition = f"{_IS_OF_VM} AND NOT {IS_NAMED_BY_OTHERS}" if is_own else _IS_OF_VM
+        # As in ``meant_by_name``: a name of the operator leaves out customers, and one in ``default`` also teams.
+        own = [] if reader.row_filter else reader.column(_OWN_PROJECTS_WITH_NAME, (vm,))
+        left_out = IS_NAMED_BY_OTHERS if "default" in own else IS_OF_CUSTOMER
+        condition = f"{_IS_OF_VM} AND NOT {left_out}" if own else _IS_OF_VM
         return _page(reader, self, condition, vm, vm.rpartition("/")[2])
 
 

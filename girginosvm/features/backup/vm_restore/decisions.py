@@ -55,7 +55,10 @@ def _last_settings(tx: Tx, backup: StoredBackup, vm: Vm) -> tuple[VmOptions, Fir
 
 
 def _without_trust(tx: Tx, policy: FirewallPolicy) -> FirewallPolicy:
-    """Keep only those groups and rules about groups that block: nobody can take a deleted VM out of the others."""
+    """Keep only the security groups that block traffic, and the blocking rules that name a group.
+
+    The others give the VM access, which no operator could withdraw while the VM was deleted.
+    """
 
     def blocks(name: str) -> bool:
         group = group_named(tx, name)

@@ -16,7 +16,7 @@ from girginosvm.state.tx import Tx
 
 
 def require_work_kept(tx: Tx, vm: str, *, is_forced: bool) -> None:
-    """Raise Conflict if a start, a stop or a deletion would change somebody else's deletion, or end a migration."""
+    """Raise Conflict if a request would cancel or change a deletion that somebody else began, or end a migration."""
     if (row := find_vm(tx, vm)) is None:
         return
     if row.deletion and _deleter(tx, vm) not in (None, tx.actor.id):

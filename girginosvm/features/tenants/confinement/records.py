@@ -33,7 +33,10 @@ def keep_decisions(tx: Tx, vm: str) -> None:
 
 
 def note_author(tx: Tx, command: Command) -> None:
-    """Record whose protection against deletion a command is about to set. Repeating an operator's does not take it."""
+    """Record whether a confined user sets a VM's protection against deletion, and so may end it later.
+
+    A protection that an operator has set stays the operator's when a confined user sets it again.
+    """
     if not isinstance(command, ChangeVm) or command.delete_protection is None:
         return
     if not (command.delete_protection and tx.actor.is_confined):

@@ -18,8 +18,8 @@ from girginosvm.state.tx import Tx
 def require_untouched(tx: Tx, command: Command) -> None:
     """Raise Conflict ``vm-suspended`` for a command about a suspended VM, or about one of its parts.
 
-    If the VM was deleted while it was suspended, its backups and disks can be deleted, but not used. Lists of VMs do
-    not count: a batch is checked for each VM, and a start order only waits.
+    If the VM was deleted while it was suspended, its backups and disks can be deleted, but not used. A field with
+    several VMs is skipped: a batch is checked for each of its VMs, and ``start_after`` does not change those it names.
     """
     for field, resource in resources_of(type(command)).items():
         vm = _vm_of(tx, resource, value) if isinstance(value := getattr(command, field), str) else None
@@ -45,7 +45,7 @@ def _vm_of(tx: Tx, resource: str, value: str) -> str | None:
         # A VM that has gone to another customer has left its backups behind.
         vm = row.id if customer_of_project(tx, row.project) == customer_of_project(tx, backup.project) else None
     elif resource == "disk":
-        # It has the name that its VM had then, and in its path the ID of the VM for which it was made.
+        # A retained disk has the former name of its VM, and in its path the ID of the VM for which it was made.
         vm = tx.value(
             "SELECT s.vm FROM vm_suspension s JOIN vm ON vm.id = s.vm JOIN disk_kept d ON d.id = ? "
             "WHERE instr(d.path, vm.id) OR (d.project = vm.project AND d.vm_name = vm.name) ORDER BY s.vm",

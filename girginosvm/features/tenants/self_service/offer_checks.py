@@ -19,6 +19,8 @@ from girginosvm.features.backup.vm_backup.service import get_readable_backup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.in_place import plan_in_place
 from girginosvm.features.backup.vm_restore.new_vm_plan import plan_new_vm
+from girginosvm.features.storage.pool.records import find_retained_disk
+from girginosvm.features.vm.hardware.attachment import AttachDisk
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import AddDisk
 from girginosvm.features.vm.interface.commands import AddVmAddress, ChangeInterface
@@ -122,13 +124,17 @@ def _kept(tx: Tx, command: Command, vm: Vm) -> Iterator[tuple[SharedKind, str]]:
 
 
 def _implied(tx: Tx, command: Command, vm: Vm) -> list[_Use]:
-    """Return what a command takes over from its VM without naming it."""
+    """Return the objects that a command begins to use without naming them."""
     match command:
         case CloneVm():
             uses = [use for use in _hardware_of(tx, vm) if not (use.kind == "pool" and command.pool)]
             return [use._replace(field="pool") if use.kind == "pool" else use for use in uses]
         case AddDisk(pool=""):
             return [_Use("pool", disk.pool, "pool") for disk in disks_of(tx, vm.id)[:1]]
+        case AttachDisk(pool="") if retained := find_retained_disk(tx, command.disk):
+            # A disk from another project is a new use of its pool. One that replaces a disk cannot change its pool.
+            field = "pool" if command.replace is None else ""
+            return [] if retained.project == vm.project else [_Use("pool", retained.pool, field)]
         case AddVmAddress():
             return [_Use("network", nic.network) for nic in nics_of(tx, vm.id) if nic.n == command.number]
     return []

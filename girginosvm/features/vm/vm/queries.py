@@ -11,7 +11,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import VmOnHost
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS, IS_OF_CUSTOMER
+from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS, IS_OF_CUSTOMER, meant_by_name
 from girginosvm.features.access.customer.vm_external_ids import find_by_external_id
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage, shown_text, without_cordon_note
@@ -251,9 +251,8 @@ def find_id(reader: Reader, text: str) -> str | None:
     """Find a VM by id, ``project/name``, name or ``external:ID``. Raises Conflict ``vm-ambiguous`` when several VMs
     fit, because the wrong VM could be deleted.
 
-    Tenants and teams choose the names of their VMs. So a bare name means the operator's VM before that of a customer,
-    and the VM in ``default`` before that of a team. No other project goes before a team's, which may be the operator's
-    own with a token for a script. A user who sees single projects has no such preference.
+    Tenants and teams choose the names of their VMs. So a bare name prefers the operator's VM (``meant_by_name``),
+    except for a user who sees only single projects.
     """
     if reader.one("SELECT 1 FROM vm WHERE id = ?", (text,)):
         return text
@@ -265,10 +264,7 @@ def find_id(reader: Reader, text: str) -> str | None:
     is_own = "false" if reader.row_filter else f"NOT {IS_NAMED_BY_OTHERS}"
     sql = f"""SELECT id, project, {is_own} AS is_own, {IS_OF_CUSTOMER} AS is_sold FROM vm WHERE {where}
       ORDER BY is_own DESC, is_sold, project, id LIMIT 10"""
-    rows = reader.all(sql, (project, name) if slash else (name,))
-    own = [row for row in rows if row["is_own"]]
-    if any(row["project"] == "default" for row in own) or all(row["is_own"] or row["is_sold"] for row in rows):
-        rows = own or rows
+    rows = meant_by_name(reader.all(sql, (project, name) if slash else (name,)))
     if len(rows) > 1:
         names = ", ".join(sorted(f"{row['project']}/{name}" for row in rows))
         raise Conflict(

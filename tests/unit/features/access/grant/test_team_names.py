@@ -93,3 +93,14 @@ def test_restore_of_all_vms_does_not_take_a_further_vm_for_one_name(cluster: Tea
     cluster.expect_refusal("vm-ambiguous", restore)
     cluster.run(replace(restore, only=("default/db01",)))
     assert len(cluster.engine.rows("SELECT vm FROM batch_result")) == 1
+
+
+def test_grant_does_not_hide_the_backups_of_a_project_behind_those_of_another(cluster: TeamCluster) -> None:
+    for vm in [cluster.add_vm("db01", project) for project in ("acme", "lab", "shop")]:
+        cluster.back_up(vm)
+        cluster.run(DestroyVm(vm=vm, force=True, purge=True))
+        cluster.report(vm, "gone")
+    reader = cluster.engine.reader
+    with pytest.raises(NotFound, match="several deleted VMs"):
+        CopyBackups.find_deleted(reader, "vm", "db01")
+    assert {row.project for row in ListVmBackups(vm="db01").fetch(reader).items} == {"lab", "shop"}

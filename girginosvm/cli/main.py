@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import io
+import itertools
 import os
 import sys
 from collections.abc import Iterable, Mapping
@@ -76,7 +77,7 @@ class CommandLine:
         wants_help = any(word in ("-h", "--help") for word in words)
         command, name_length = commands.match_command(self._commands, words)
         if command is None:
-            return self._print_overview([word for word in words if not word.startswith("-")], wants_help)
+            return self._print_overview(_words_of_name(words), wants_help)
         formatter = _help_formatter(colors=wants_help and self._console.stdout_is_tty)
         try:
             invocation = arguments.parse(
@@ -386,6 +387,14 @@ class CommandLine:
             own_ca=os.path.join(root, "var/lib/girginosvm/pki/ca.crt"),
             timeout_s=_TRANSFER_TIMEOUT_S if command in _TRANSFERS else REQUEST_TIMEOUT_S,
         )
+
+
+def _words_of_name(words: list[str]) -> list[str]:
+    """Return the words that are meant as a command's name. They end at an option, whose value may be a secret."""
+    rest = itertools.dropwhile(
+        lambda word: word.startswith("-"), (each for each in words if each not in ("-h", "--help"))
+    )
+    return list(itertools.takewhile(lambda word: not word.startswith("-"), rest))
 
 
 def _help_formatter(*, colors: bool) -> type[argparse.HelpFormatter]:

@@ -1,11 +1,14 @@
 """Suggestions for unknown commands and options."""
 
+from collections.abc import Callable
+
 import pytest
 
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import suggestions
+from tests.unit.cli.conftest import Result
 from tests.unit.cli.parsing.test_arguments import parse_line
 
 NAMES = [command["name"] for command in (*COMMANDS, *commands.LOCAL_COMMANDS)]
@@ -93,3 +96,20 @@ def test_mistyped_option_gets_suggestion() -> None:
     with pytest.raises(CliError) as caught:
         parse_line("vm create --name a --image b --netwrk x")
     assert caught.value.hint == "did you mean --network?"
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("user creat --password hunter2", "unknown command 'user creat'"),
+        ("export --token hunter2", "export download"),
+        ("vm backup --help --token hunter2", "vm backup restore"),
+        ("--yes vm --help snapshot", "vm snapshot create"),
+    ],
+)
+def test_value_of_option_is_not_taken_for_word_of_command(
+    run_cli: Callable[..., Result], line: str, shown: str
+) -> None:
+    result = run_cli(line)
+    assert shown in result.stdout + result.stderr
+    assert "hunter2" not in result.stdout + result.stderr

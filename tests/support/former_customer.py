@@ -35,7 +35,7 @@ def words_of(engine: Engine, customer: str) -> set[str]:
 
 
 def tables_with(engine: Engine, words: Iterable[str]) -> set[str]:
-    """Return the tables in which a value contains one of these words, apart from the VM's ID in a record of a deletion."""
+    """Return the tables in which a value contains one of these words, apart from the VM's ID in a deletion's record."""
     wanted = [word.encode() for word in words]
 
     def has_word(table: str) -> bool:

@@ -63,9 +63,12 @@ def _in_offered_pools(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> 
     """Put a disk of a tenant's new VM into the pool that a creation would get, unless its own one is offered."""
     if request.replace or not request.for_tenant:
         return request
-    sql = """SELECT object FROM offer WHERE customer IN ('', ?) AND kind = 'pool'
-      ORDER BY customer DESC, created_index, id"""
-    offered = [get_pool(tx, pool).name for pool in tx.column(sql, (customer_of(tx.actor),))] or ["default"]
+    pools = tx.column(
+        "SELECT object FROM offer WHERE customer IN ('', ?) AND kind = 'pool'"
+        " ORDER BY customer DESC, created_index, id",
+        (customer_of(tx.actor),),
+    )
+    offered = [get_pool(tx, pool).name for pool in pools] or ["default"]
     return replace(request, pools={disk.pool: offered[0] for disk in backup.spec.disks if disk.pool not in offered})
 
 

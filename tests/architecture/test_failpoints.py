@@ -84,6 +84,7 @@ REASONS = {
     "asyncio.shield": IN_PROCESS,
     "exited": IN_PROCESS,
     "self._deduplicator.run_once": IN_PROCESS,
+    "self._team_limit.count": IN_PROCESS,
     "handler": "daemon/api/backend.py: the steps of each handler are in this table",
     "self._uploads.store": "daemon/api/uploads.py: has failpoints",
     "uploads.store": "daemon/api/uploads.py: has failpoints",

@@ -126,8 +126,5 @@ class RemoveDeviceMapping(Command, frozen=True, kw_only=True):
         name = get_mapping(tx, self.mapping).name
         checks.require_unused(tx, name)
         tx.execute("DELETE FROM device_mapping WHERE name = ?", (name,))
-        # A later mapping of the same name must not get these offers.
-        tx.execute("DELETE FROM offer WHERE kind = 'device' AND object = ?", (name,))
-        tx.execute("DELETE FROM project_offer WHERE kind = 'device' AND object = ?", (name,))
         tx.event("device-mapping.removed", "device-mapping", name, event_text("device-mapping.removed", name=name))
         return {"mapping": name}

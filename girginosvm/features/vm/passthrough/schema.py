@@ -60,6 +60,13 @@ CREATE TRIGGER usage_vm_device_deleted AFTER DELETE ON vm_device BEGIN
   INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 """
+# A later mapping of the same name must not get the offers of a deleted one.
+_OFFER_TRIGGER: Final = """
+CREATE TRIGGER offer_device_deleted AFTER DELETE ON device_mapping BEGIN
+  DELETE FROM offer WHERE kind = 'device' AND object = old.name;
+  DELETE FROM project_offer WHERE kind = 'device' AND object = old.name;
+END;
+"""
 
 CHANGES: Final = (
     SchemaChange(
@@ -73,4 +80,5 @@ CHANGES: Final = (
         level=4,
     ),
     SchemaChange(2, _USAGE_TRIGGERS, level=5),
+    SchemaChange(3, _OFFER_TRIGGER, level=5),
 )

@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import SafetyCheckFailed
+from girginosvm.core.errors import NotFound, SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.ssh_keys import MAX_KEYS, parse_authorized_keys
 from girginosvm.core.parsing.units import GIB
@@ -38,6 +38,7 @@ from girginosvm.features.vm.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.vm.requirements import require_uefi
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def _owned_since(tx: Tx, vm: str) -> int:
@@ -131,6 +132,13 @@ class RebuildReplicatedTask(TwoNodeTask, RebuildTask, frozen=True, kw_only=True)
         return has_backing(db, vm, self.path)
 
 
+@since(level=5)
+def _refuse_without_image(tx: Tx, name: str) -> None:
+    """A VM that was restored, imported or adopted refers to no image of this cluster."""
+    detail = phrase("VM {name} was not made from an image of this cluster", name=name)
+    raise NotFound("image-missing", detail, hint=phrase("choose one with --image"))
+
+
 @action(
     "POST /v1/vms/{vm}/rebuild",
     cli="vm rebuild",
@@ -177,6 +185,8 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             raise SafetyCheckFailed(
                 "confirm-missing", phrase("this replaces the system of VM {name}", name=row.name), hint="--confirm"
             )
+        if not (self.image or row.image):
+            _refuse_without_image(tx, row.name)
         image = images.get_disk_image(tx, self.image or row.image)
         require_usable_in(tx, image.id, row.project)
         old = disks_of(tx, self.vm)[0]

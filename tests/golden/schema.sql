@@ -363,6 +363,10 @@ CREATE TABLE device_booking (
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX device_booking_address ON device_booking (node, address);
 CREATE TABLE device_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TRIGGER offer_device_deleted AFTER DELETE ON device_mapping BEGIN
+  DELETE FROM offer WHERE kind = 'device' AND object = old.name;
+  DELETE FROM project_offer WHERE kind = 'device' AND object = old.name;
+END;
 CREATE TABLE device_mapping (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, hardware_id TEXT NOT NULL, network TEXT NOT NULL,
   places TEXT NOT NULL

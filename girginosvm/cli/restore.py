@@ -184,7 +184,7 @@ def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any
         _print_left_out(console, preview)
         return
     items = [item | {"disks": " ".join(item.get("disks", ()))} for item in (*preview["items"], *left_out)]
-    items = [item | {"action": "refuse"} if item["problem"] else item for item in items]
+    items = [item | {"action": "refuse"} if item.get("problem") else item for item in items]
     columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or any(item["disks"] for item in items)]
     console.print_result({"items": [{name: item.get(name) for name in columns} for item in items]}, invocation)
     for item in (item for item in items if item.get("remarks") or item.get("hint")):

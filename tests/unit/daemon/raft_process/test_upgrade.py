@@ -34,6 +34,8 @@ from tests.support.next_release import LEVEL as NEXT_LEVEL
 from tests.support.next_release import REGISTRY as NEXT_REGISTRY
 from tests.support.power_loss_disk import PowerLossDisk
 
+# In a cluster without operations, the schema change of the operations ends its own backfill.
+BACKFILLS = [step for step in REGISTRY.backfills if step != "operation.6"]
 LOG = Logger(level="error")
 HOUR_MS = 3_600_000
 
@@ -199,7 +201,7 @@ async def test_leader_raises_the_level_once_all_voters_support_it(leader: Leader
     leader.report_peers(NEXT_LEVEL, "n3")
     assert await leader.check_after() == ["RaiseLevel"]
     assert leader.state_machine.active_level == NEXT_LEVEL
-    for _ in REGISTRY.backfills:
+    for _ in BACKFILLS:
         assert await leader.check_after() == ["ContinueBackfill"]
     assert await leader.check_after() == []
 
@@ -281,7 +283,7 @@ async def test_leader_continues_a_backfill_until_it_has_ended(tmp_path: Path) ->
         assert await leader.check_after() == []
         leader.set_status(role="leader", term=4)
         await leader.check_after()
-        proposed = [await leader.check_after(after_ms=20_000) for _ in range(3 + len(REGISTRY.backfills))]
-        assert proposed == [["ContinueBackfill"]] * (2 + len(REGISTRY.backfills)) + [[]]
+        proposed = [await leader.check_after(after_ms=20_000) for _ in range(3 + len(BACKFILLS))]
+        assert proposed == [["ContinueBackfill"]] * (2 + len(BACKFILLS)) + [[]]
         with contextlib.closing(dbs.open_reader(leader.path)) as db:
             assert dbs.fetch_all(db, "SELECT count(*) AS n FROM square") == [{"n": 450}]

@@ -11,7 +11,8 @@ from girginosvm.state.sqlite import Row
 IS_OF_CUSTOMER: Final = "EXISTS (SELECT 1 FROM project p WHERE p.name = project AND p.customer IS NOT NULL)"
 # The same for the projects in which tenants or teams choose the names of VMs. ``default`` is always the operator's.
 IS_NAMED_BY_OTHERS: Final = f"""({IS_OF_CUSTOMER}
-  OR project <> 'default' AND project IN (SELECT g.project FROM access_grant g WHERE g.role <> 'viewer'))"""
+  OR project <> 'default' AND EXISTS (SELECT 1 FROM (SELECT project AS granted, role FROM access_grant)
+    WHERE granted = project AND role <> 'viewer'))"""
 
 
 def meant_by_name(vms: list[Row]) -> list[Row]:

@@ -13,7 +13,7 @@ from girginosvm.state.reader import Reader
 _OFFERS: Final = """
 SELECT offer.id, offer.created_index, offer.kind, ifnull(customer.name, '') AS customer, offer.project,
   coalesce(image.name, network.name, destination.name, pool.name, object) AS name
-FROM (SELECT id, created_index, kind, object, customer, '' AS project FROM main.offer
+FROM (SELECT id, created_index, kind, object, customer, '' AS project FROM offer
   UNION ALL SELECT id, created_index, kind, object, '', project FROM project_offer) offer
   LEFT JOIN customer ON customer.id = offer.customer LEFT JOIN image ON image.id = object
   LEFT JOIN network ON network.id = object LEFT JOIN destination ON destination.id = object

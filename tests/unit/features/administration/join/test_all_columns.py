@@ -51,6 +51,7 @@ TABLES_LEFT_OUT = {
     "a copy ends with its operation, and can be requested again": {"backup_copy"},
     "its files stay at the destination, where a scan finds them": {"deleted_backup"},
     "records of deletions stay at the destinations, where a scan finds them": {"vm_fate", "vm_record", "vm_record_due"},
+    "teams and tenants stay in the old cluster": {"deleted_vm", "own_protection"},
     "it concerns a restore that the old cluster has made from another one": {"vm_origin"},
     "an export is only kept for its download": {"vm_export"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},

@@ -59,6 +59,7 @@ class Teams(NamedTuple):
     client: Client
     own: dict[str, str]
     other: dict[str, str]
+    host: BackupNode
 
 
 @pytest.fixture(scope="module")
@@ -80,7 +81,7 @@ def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
         second = start_node("n2").ready()
         join(second, first, "n2")
         second.wait_for("/v1/load", lambda answer: len(answer["items"]) == 4)
-        yield Teams(second, new_token(second, "team", shop="admin"), own, other)
+        yield Teams(second, new_token(second, "team", shop="admin"), own, other, first)
 
 
 def sample(kind: Any) -> Any:
@@ -261,11 +262,15 @@ def test_restore_does_not_know_the_network_of_the_other_project(teams: Teams) ->
 def test_changes_of_the_own_project_are_admitted(teams: Teams) -> None:
     """So the refusals above are due to the project. A change may conflict with the one before; this comes last."""
     changes = [kind for kind in OPEN if kind.action.method != "GET" and kind.action.name != "CancelOperation"]
+    # An attached disk is no longer retained, so the deletion needs another one.
+    teams.host.finish("DELETE", f"/v1/vms/{teams.host.create_vm('shop-spare', project='shop')}", force=True)
+    (spare,) = teams.host.call("GET", "/v1/disks?filter=vm=shop-spare")["items"]
     wrong = {}
     for kind in sorted(
         changes, key=lambda kind: (kind.action.permission == "vm.delete", kind.action.method == "DELETE")
     ):
-        answer = ask(teams.client, kind, teams.own)
+        ids = teams.own | ({"disk": spare["id"]} if kind.action.name == "DeleteDisk" else {})
+        answer = ask(teams.client, kind, ids)
         owned = OWNERS.keys() - ({"disk"} - set(resources_of(kind).values()))  # a VM lacks a disk with the same code
         is_hidden = answer.status == 404 and answer.json["code"].removesuffix("-missing") in owned
         if answer.status in (400, 401, 403, 500) or is_hidden or disclosed(teams, answer):

@@ -63,6 +63,8 @@ CHANGING_IN = {
 }
 # Lists to which a later release adds its new permissions.
 PERMISSION_LISTS = (".allowed", ".refused")
+# What a role in a project allows since 0.5.0. It has to move from the second of these lists to the first.
+OPENED_TO_TEAMS = {"disk.attach"}
 
 
 @pytest.fixture(scope="module", params=releases_in("data"))
@@ -84,6 +86,9 @@ def find_differences(old: Any, new: Any, path: str) -> Iterator[str]:
     """Yield a line for each value of the old answer that is missing or different now. New fields and items are fine."""
     keys = ("name",) if path.startswith("/v1/alert-rules") else KEYS  # a rule has no ID
     if isinstance(old, dict) and isinstance(new, dict):
+        if old.get("role") == "operator" and (opened := OPENED_TO_TEAMS & set(old.get("refused", ()))):
+            refused = [permission for permission in old["refused"] if permission not in opened]
+            old = old | {"allowed": [*old["allowed"], *opened], "refused": refused}
         changing = CHANGING_FIELDS | CHANGING_IN.get(path.partition(".")[0].partition("?")[0], set())
         for name, value in old.items():
             if name not in changing:

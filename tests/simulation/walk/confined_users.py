@@ -82,7 +82,7 @@ class ConfinedRun(Run):
             except InternalError:
                 raise
             except Problem:
-                pass
+                pass  # a refusal undoes no decision; the invariants concern accepted commands
             else:
                 self.accepted.add(kind)
                 self._check(command, before, source, result.value)

@@ -35,7 +35,7 @@ _NEEDS_OFFERS: Final = f"""coalesce((SELECT is_on FROM safeguard WHERE name = 't
 
 
 def needs_offers(db: Database) -> bool:
-    """Return whether teams get only what is offered. Otherwise they get all that belongs to nobody."""
+    """Return whether teams get only what is offered. Otherwise they get all objects without an owner."""
     return is_safeguard_on(db, "team-offers")
 
 

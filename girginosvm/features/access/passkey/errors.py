@@ -34,7 +34,7 @@ def needs_password_once() -> Forbidden:
 
 
 def verification_not_trusted() -> Forbidden:
-    """Return the error for a passkey whose PIN may have been set by somebody other than its owner."""
+    """Return the error for a passkey whose PIN may have been set by a person other than its owner."""
     detail = phrase(
         "this passkey does not work alone yet: use it once after your password, or after a link if you have none"
     )

@@ -63,7 +63,7 @@ def find_by_credential(db: Database, site: Site, credential_id: str) -> Passkey 
 def is_verification_trusted(db: Database, passkey: str) -> bool:
     """Return whether the owner has shown the PIN, fingerprint or face for which this passkey asks.
 
-    Whoever finds a security key can give it its first PIN. WebAuthn calls this fact ``uvInitialized``.
+    Anyone who finds a security key can give it its first PIN. WebAuthn calls this fact ``uvInitialized``.
     """
     return db.one("SELECT 1 FROM passkey_verified WHERE passkey = ?", (passkey,)) is not None
 

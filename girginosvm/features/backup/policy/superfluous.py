@@ -74,7 +74,7 @@ def as_candidates(archives: Sequence[StoredArchive]) -> list[Candidate]:
 def counted_from(policy: Policy, own: Sequence[Candidate], requested_ms: int, now_ms: int) -> str:
     """Return the backup of a VM from which the retention counts, after one that was requested at that time.
 
-    With ``verify``, a backup that nobody has read yet replaces none. Nor does one with a future date.
+    With ``verify``, a backup that is not verified yet replaces none. Nor does one with a future date.
     """
     new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
     if not (new and policy.settings.verify):

@@ -1,4 +1,4 @@
-"""What follows when a destination turns out to lack backups, whoever has noticed it."""
+"""What follows when a destination turns out to lack backups, whichever job has noticed it."""
 
 from __future__ import annotations
 

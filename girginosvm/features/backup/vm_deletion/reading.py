@@ -58,7 +58,7 @@ def _known_files(reader: Reader, destination: str, node: str) -> dict[str, bool]
 async def _read(
     context: NodeContext, spec: DestinationSpec, paths: tuple[RecordPath, ...], keys: dict[str, RecoveryKey]
 ) -> list[RecordFile]:
-    """A file that is no record fails no scan: at an append-only destination, nobody could remove it."""
+    """An invalid file does not fail the scan, because an append-only destination would keep it for ever."""
     found, contents = [], await context.workers.run(ReadRecords(spec, paths))
     for path, content in zip(paths, contents, strict=True):
         if record := decode_record(content, keys[path.key]):

@@ -137,7 +137,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
             rows.discard_disk(tx, vm, disk)
 
     def book_disks_again(self, tx: Tx, vm: Vm, older: StoredBackup) -> tuple[InPlaceTask, list[Message]]:
-        """Return the task for an older backup, with remarks. Nobody has agreed to lose the old disks for that one."""
+        """Return the task for an older backup, with remarks. The user has not agreed to lose the old disks for it."""
         assert self.fallback
         request = RestoreRequest(backup=older.id, replace=True, pool=self.fallback.pool, disks=self.fallback.disks)
         booked = self._take_new_disks(tx, vm)

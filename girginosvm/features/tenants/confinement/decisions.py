@@ -1,4 +1,4 @@
-"""Keeps confined users from ending the work of somebody else, and the settings of an operator."""
+"""Keeps confined users from ending the work of another user, and the settings of an operator."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from girginosvm.state.tx import Tx
 
 
 def require_work_kept(tx: Tx, vm: str, *, is_forced: bool) -> None:
-    """Raise Conflict if a request would cancel or change a deletion that somebody else began, or end a migration."""
+    """Raise Conflict if a request would cancel or change a deletion that another user began, or end a migration."""
     if (row := find_vm(tx, vm)) is None:
         return
     if row.deletion and _deleter(tx, vm) not in (None, tx.actor.id):

@@ -1,6 +1,6 @@
 """Applies the hard rules to a guest that is asked to start on the node that its VM has.
 
-A restart after a crash or a boot, and a reboot, are not checked: the guest was running there, and nobody could react.
+A restart after a crash or a boot, and a reboot, are not checked: the guest was running there, and no user is waiting.
 """
 
 from __future__ import annotations

@@ -17,6 +17,7 @@ import { currentUser, refreshRole } from "./http.js";
 import { t } from "./i18n.js";
 import { hasPage, isAllowed, seesCluster, showProject } from "./permissions.js";
 import { handleKey, showKeyboardHelp } from "./keyboard.js";
+import { movedAddress } from "./old_addresses.js";
 import { findRoute } from "./pages/routes.js";
 import { signInPage } from "./pages/sign_in.js";
 import { currentPlace, go, to } from "./router.js";
@@ -109,6 +110,8 @@ function showPage() {
     if (seesCluster()) startClusterUpdates();
     followRoles(); // those of a stored session may have changed
   }
+  const moved = movedAddress(location.hash);
+  if (moved) return go(moved, { replace: true });
   const [name = "overview", ...rest] = currentPlace().path;
   const route = hasPage(location.hash) && findRoute(name, rest);
   if (!route) return go(to("overview"), { replace: true });

@@ -1,0 +1,15 @@
+// Addresses of earlier releases whose pages have moved. Bookmarks and links in old messages keep working.
+
+// Old path and new path. "*" stands for one part, such as the ID of a VM, which the new path takes over.
+const MOVED = [
+  // Tabs of a VM
+
+  // Other pages
+].map(([from, into]) => [new RegExp(`^${from.replace("*", "([^/]+)")}(?=/|$)`), into.replace("*", "$1")]);
+
+/** The address of today for an address that has moved, or null. Further parts and the query are kept. */
+export function movedAddress(address) {
+  const [, path, query] = address.match(/^#?\/?([^?]*)(.*)$/);
+  const found = MOVED.find(([from]) => from.test(path));
+  return found ? `#/${path.replace(...found)}${query}` : null;
+}

@@ -113,6 +113,7 @@ FEATURES: Final = (
     "monitoring.balance.feature",
     "replication.shared_disks.feature",
     "ha.shared_standby.feature",
+    "replication.protection.wish_feature",
     "storage.pool_disks.feature",
     "administration.host_packages.feature",
     "administration.host_run.feature",

@@ -21,6 +21,7 @@ _SETTINGS: Final = {
     "nested": "nested virtualization",
     "port_forward": "forwarded ports",
     "port_forward_range": "forwarded ranges of ports",
+    "protection_wish": "the setting that protects them",
     "smbios_uuid": "SMBIOS UUID",
     "snapshot_instance": "cloud-init instances of snapshots",
     "snapshot_volume": "snapshots outside of disks",

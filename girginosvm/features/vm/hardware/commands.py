@@ -21,6 +21,7 @@ from girginosvm.features.cluster.processor.compatibility import ProcessorSetting
 from girginosvm.features.cluster.processor.nesting import default_nesting, nesting_of
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.replication.firmware.uefi_service import forget_variables
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.reserve.service import keeping_reserve
 from girginosvm.features.storage.image import service as images
@@ -62,7 +63,7 @@ from girginosvm.state.versions import since
 # These settings change nothing on the host.
 _LABELS: Final = frozenset(
     {"name", "tags", "notes", "external_id", "project", "anti_affinity", "anti_affinity_soft", "delete_protection"}
-    | {"start_after"}
+    | {"start_after", "protect"}
 )
 _LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
 GroupName = Annotated[str, field("Anti-affinity group.", pattern=GROUP_PATTERN, pattern_help=GROUP_PATTERN_HELP)]
@@ -217,6 +218,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         field('UUID that the guest sees; "": the ID of the VM.', since=3),
     ] = None
     nested: Annotated[bool | None, field("Nested virtualization: the guest can run VMs of its own.", since=4)] = None
+    protect: Annotated[
+        bool | None,
+        field("Restart the VM on another node if its host fails. --no-protect deletes the copy there.", since=4),
+    ] = None
 
     def changes(self) -> list[str]:
         """Return the names of the settings that the request gives."""
@@ -368,6 +373,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             change_group(tx, row, project, self.anti_affinity, is_soft=self.anti_affinity_soft)
         if self.delete_protection is not None:
             rows.set_delete_protection(tx, self.vm, is_on=self.delete_protection)
+        if self.protect is not None:
+            wishes.set_wish(tx, self.vm, is_on=self.protect)
         if self.start_after is not None:
             replace_links(tx, self.vm, self.start_after)
 

@@ -21,6 +21,7 @@ from girginosvm.features.network.firewall import service as firewalls
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.leases import macs
 from girginosvm.features.network.network.projects import check_project
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.image.ownership import require_usable_in
 from girginosvm.features.storage.pool import expiry
@@ -139,6 +140,7 @@ class CreateVm(NewVmFields, frozen=True, kw_only=True):
         pinnings.book(tx, vm, node, hardware.demand)
         tx.insert("vm_nic", vm=vm, n=0, network=self.network, mac=nic.mac, address=nic.address, tap=tap_name(vm, 0))
         firewalls.apply_preset_to_new_vm(tx, vm, self.firewall, self.network)
+        wishes.set_wish(tx, vm, is_on=bool(self.protect))
         operation = operations.start(
             tx, kind="vm.create", resource="vm", subject_id=vm, name=self.name, node=node, generation=1
         )

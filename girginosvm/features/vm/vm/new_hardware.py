@@ -190,6 +190,14 @@ class NewVmFields(Command, frozen=True, kw_only=True):
             form={"group": "guest"},
         ),
     ] = ""
+    protect: Annotated[
+        bool | None,
+        field(
+            "Restart the VM on another node if its host fails. Local disks get a copy there.",
+            since=5,
+            form={"group": "place"},
+        ),
+    ] = None
     start: Annotated[bool, field("Start the VM after creating it.", form={"group": "what"})] = True
     project: Annotated[str, field("Project that the VM belongs to.", max_length=63, form={"group": "notes"})] = (
         "default"

@@ -9,7 +9,7 @@ from typing import Final
 
 from girginosvm.cli.commands import DAEMONS, CliCommand
 from girginosvm.cli.help import topics
-from girginosvm.cli.parsing import aliases, command_parser
+from girginosvm.cli.parsing import aliases, command_parser, option_names
 
 _INTRODUCTION: Final = """# Command reference
 
@@ -77,7 +77,7 @@ def _spelling(action: argparse.Action) -> str:
     if not action.option_strings:
         return f"`{action.metavar}`" + (f": {choices}" if choices else "")
     value = f" {action.metavar}" if action.metavar and action.nargs != 0 else ""
-    others = aliases.OPTIONS.get(action.option_strings[0][2:], ())
+    others = option_names.OPTIONS.get(action.option_strings[0][2:], ())
     flags = ", ".join(f"`{flag}{value}`" for flag in action.option_strings)
     flags += f" (also {', '.join(f'`--{other}`' for other in others)})" if others else ""
     return flags + (f": {choices}" if choices and not value else "")

@@ -1,4 +1,4 @@
-"""The names of commands and options. All of them work, and keep working.
+"""The names of commands. All of them work, and keep working.
 
 The table of commands has the names under which they were released. Terminals and the reference show the uniform name,
 whose verb is `create`, `set`, `delete`, `list` or `show`. Further aliases are known from other tools.
@@ -55,8 +55,6 @@ _VERBS: Final[dict[str, tuple[str, ...]]] = {
     "add": ("create",),
     "create": ("add",),
 }
-# Options of commands, without dashes.
-OPTIONS: Final[dict[str, tuple[str, ...]]] = {"vcpu": ("cpus", "cpu", "cores"), "memory": ("ram", "mem")}
 
 
 def uniform_name(command: str) -> str:

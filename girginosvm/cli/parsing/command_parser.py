@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn
 from girginosvm.cli.commands import HOST_RUNS, CliCommand, CommandField, can_confirm
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import usage_error
-from girginosvm.cli.parsing import aliases
+from girginosvm.cli.parsing import aliases, option_names
 from girginosvm.cli.parsing.field_values import converter, is_secret, parse_seconds
 from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreLast, StoreOnce, StoreOnceNotEmpty
 from girginosvm.core.parsing.text import fold_case
@@ -320,7 +320,7 @@ def _add_option(
         settings["action"] = JoinWithCommas
     elif field["type"] != "bool" and may_be_empty(command, field):
         settings["action"] = StoreOnce
-    other_flags = [f"--{flag}" for flag in aliases.OPTIONS.get(field["flag"], ())]
+    other_flags = [f"--{flag}" for flag in option_names.OPTIONS.get(field["flag"], ())]
     if field.get("required") and not is_secret(field):
         if other_flags:  # one of its names is enough
             group = group.add_mutually_exclusive_group(required=not only_options)

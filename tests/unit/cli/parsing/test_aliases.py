@@ -6,7 +6,7 @@ import pytest
 
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
-from girginosvm.cli.parsing import aliases
+from girginosvm.cli.parsing import aliases, option_names
 
 ALL = (*COMMANDS, *commands.LOCAL_COMMANDS)
 NAMES = [command["name"] for command in ALL]
@@ -61,4 +61,4 @@ def test_aliases_belong_to_existing_commands() -> None:
     assert set(aliases._COMMANDS) <= set(NAMES)
     assert set(aliases._GROUPS) <= {name.split()[0] for name in NAMES}
     assert set(aliases._VERBS) <= {name.split()[-1] for name in NAMES}
-    assert set(aliases.OPTIONS) <= {field["flag"] for command in ALL for field in command["fields"]}
+    assert set(option_names.OPTIONS) <= {field["flag"] for command in ALL for field in command["fields"]}

@@ -11,6 +11,8 @@ const sentenceTranslators = {};
 const parts = new Set();
 let hasErrors = false;
 const PLACEHOLDER = /\{(\w+)\}/g;
+// `{n|a VM|{n} VMs}`: the first form if the value `n` is 1, otherwise the second.
+const PLURAL = /\{(\w+)\|((?:[^{}|]|\{\w+\})*)\|((?:[^{}|]|\{\w+\})*)\}/g;
 const STORAGE_KEY = "girginosvm.language";
 let current = readLanguage();
 let catalogue = await loadCatalogue(current);
@@ -78,7 +80,8 @@ export function t(key, values = {}) {
 }
 
 function fill(template, values) {
-  return template.replace(PLACEHOLDER, (placeholder, name) => (name in values ? String(values[name]) : placeholder));
+  const chosen = template.replace(PLURAL, (_, name, one, many) => (String(values[name]) === "1" ? one : many));
+  return chosen.replace(PLACEHOLDER, (placeholder, name) => (name in values ? String(values[name]) : placeholder));
 }
 
 /** The text for `key`, or null: for keys from the server that this page may not know. */

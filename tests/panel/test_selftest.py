@@ -54,7 +54,7 @@ def test_overview_offers_the_test_until_it_has_passed_and_after_a_change(open_pa
         facts["kernel"] = "7.0.0"
     node.kill("agent")
     node.wait_for("/v1/selftest/cluster", lambda result: result["changes"])
-    expect(open_panel("#/overview").locator(LINE)).to_contain_text("hosts that have changed")
+    expect(open_panel("#/overview").locator(LINE)).to_contain_text("host n1 has changed")
     expect(open_panel("#/cluster/selftest").locator("[role=status]", has_text="is now 7.0.0")).to_be_visible()
 
 

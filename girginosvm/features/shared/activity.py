@@ -23,6 +23,7 @@ TASK: Final = Work("vm_task")
 IMPORT: Final = Work("vm_task", "kind = 'vm.import'")
 RESTORE_TEST: Final = Work("vm_task", "kind = 'vm.restore-test'")
 RESTORE: Final = Work("vm_task", "kind IN ('vm.restore', 'vm.restore-live')")
+CLONE: Final = Work("vm_task", "kind = 'vm.clone'")
 RECOVERY: Final = Work("vm_task", "kind IN ('vm.recover', 'vm.recover-live')")
 # A restore or a recovery that has not yet got so far that the guest can start.
 AWAITED_DISKS: Final = Work(

@@ -66,6 +66,14 @@ MANIFEST: Final = Feature(
             restore=Call(windows.reset_after_restore),
         ),
         Holding(
+            "backup_roster_vm",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
+        Holding(
             "backup_attempt",
             vm=Delete(),
             node=Delete(),

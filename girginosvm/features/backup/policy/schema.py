@@ -2,6 +2,8 @@
 
 ``backup_policy`` has the settings and the present window. ``backup_attempt`` has the last backup that a policy has
 requested for a VM, or for the center, until it has succeeded and the retention was applied.
+``backup_roster_vm`` has the VMs that a policy selected when its last window began, each with the first such window.
+``backup_roster`` says since which window a policy has these rows.
 """
 
 from typing import Final
@@ -33,5 +35,20 @@ ALTER TABLE backup_policy ADD COLUMN deleted_before_ms INTEGER NOT NULL DEFAULT 
 ALTER TABLE backup_policy ADD COLUMN inherited_index INTEGER NOT NULL DEFAULT 0;
 """,
         level=3,
+    ),
+    SchemaChange(
+        3,
+        """
+CREATE TABLE backup_roster (policy TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_roster_vm (
+  policy TEXT NOT NULL, vm TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (policy, vm)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX backup_roster_of_vm ON backup_roster_vm (vm);
+CREATE TRIGGER backup_roster_deleted AFTER DELETE ON backup_policy BEGIN
+  DELETE FROM backup_roster WHERE policy = old.name;
+  DELETE FROM backup_roster_vm WHERE policy = old.name;
+END;
+""",
+        level=5,
     ),
 )

@@ -67,7 +67,17 @@ def remaining(policy: Policy) -> Condition:
 
 def overdue(policy: Policy) -> Condition:
     """Return the condition for the VMs whose newest backup is older than the last window, whoever made it."""
-    return _without_backup(policy, policy.expected_ms, Condition("true"))
+    owed = in_last_window(policy)
+    return _without_backup(policy, policy.expected_ms, Condition("true")).also(owed.sql, *owed.values)
+
+
+def in_last_window(policy: Policy) -> Condition:
+    """Return the condition that a VM was selected when the last window began. Without a roster, each VM counts."""
+    return Condition(
+        "(NOT EXISTS (SELECT 1 FROM backup_roster WHERE policy = ? AND since_ms <= ?) "
+        "OR EXISTS (SELECT 1 FROM backup_roster_vm r WHERE r.policy = ? AND r.vm = vm.id AND r.since_ms <= ?))",
+        (policy.name, policy.expected_ms) * 2,
+    )
 
 
 def _without_backup(policy: Policy, since_ms: int, counted: Condition) -> Condition:

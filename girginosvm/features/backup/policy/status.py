@@ -207,17 +207,39 @@ def vm_states(reader: Reader, policies: list[Policy]) -> list[VmState]:
 
 
 def count_states(reader: Reader, policies: list[Policy], since_ms: int) -> dict[str, StateCount]:
-    """Count the VMs of each state. One whose backups outside its host are all older than ``since_ms`` is overdue."""
+    """Count the VMs of each state. One whose backups outside its host are all older than ``since_ms`` is overdue.
+
+    A VM is `scheduled` instead if a policy is about to make the first such backup, and has not missed the VM so far.
+    """
     sql, values = _status_query(reader, policies)
+    remote = _remote_destinations(reader)
     is_recent = """EXISTS (SELECT 1 FROM vm_backup b INDEXED BY vm_backup_vm WHERE b.vm = s.id AND b.taken_at_ms >= ?
       AND b.damage = '' AND b.deleter = '' AND b.destination IN (SELECT value FROM json_each(?)))"""
+    coming = _any_of([_newly_selected(each) for each in policies if _leaves_soon(reader, each, remote, since_ms)])
+    is_coming = f"EXISTS (SELECT 1 FROM vm WHERE vm.id = s.id AND ({coming.sql}))"
+    state = f"""CASE WHEN state = 'ok' AND {is_recent} THEN 'ok'
+      WHEN state IN ('ok', 'waiting', 'own-disk') AND {is_coming} THEN 'scheduled'
+      WHEN state = 'ok' THEN 'overdue' ELSE state END"""
     rows = reader.load(
         StateCount,
-        f"WITH s AS MATERIALIZED (SELECT id, name, state FROM ({sql})) SELECT iif(state = 'ok' AND NOT {is_recent}, "
-        "'overdue', state) AS state, count(*) AS vm_count, id AS vm, min(name) AS name FROM s GROUP BY 1 ORDER BY 1",
-        (*values, since_ms, msgspec.json.encode(sorted(_remote_destinations(reader))).decode()),
+        f"WITH s AS MATERIALIZED (SELECT id, name, state FROM ({sql})) SELECT {state} AS state, "
+        "count(*) AS vm_count, id AS vm, min(name) AS name FROM s GROUP BY 1 ORDER BY 1",
+        (*values, since_ms, msgspec.json.encode(sorted(remote)).decode(), *coming.values),
     )
     return {row.state: row for row in rows}
+
+
+def _leaves_soon(reader: Reader, policy: Policy, remote: set[str], since_ms: int) -> bool:
+    """Return whether a policy's next window takes backups off the hosts, and is no further away than ``since_ms``."""
+    now_ms = reader.log_time_ms
+    is_soon = now_ms - policy.settings.window_ms < policy.next_ms <= now_ms + (now_ms - since_ms)
+    return is_soon and not remote.isdisjoint(_destinations(policy))
+
+
+def _newly_selected(policy: Policy) -> selection.Condition:
+    """Return the condition for the VMs of a policy that none of its past windows has had to back up."""
+    selected, owed = selection.selected(policy.settings.selection), selection.in_last_window(policy)
+    return selected.also(f"NOT (vm.created_at_ms <= ? AND {owed.sql})", policy.expected_ms, *owed.values)
 
 
 def _status_query(reader: Reader, policies: list[Policy]) -> tuple[str, tuple[str | int, ...]]:

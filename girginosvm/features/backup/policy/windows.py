@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import RESOURCE, Policy
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.schedule.cron import parse_cron
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def open_window(tx: Tx, policy: Policy, ends_ms: int) -> None:
@@ -15,6 +18,7 @@ def open_window(tx: Tx, policy: Policy, ends_ms: int) -> None:
         "UPDATE backup_policy SET opened_ms = ?, ends_ms = ?, deleted_before_ms = ? WHERE name = ?",
         (tx.log_time_ms, ends_ms, policy.settings.deleted_before_ms(tx.log_time_ms), policy.name),
     )
+    _renew_roster(tx, policy, tx.log_time_ms)
     text = event_text("backup.policy-started", name=policy.name, time=rfc3339(ends_ms))
     tx.event("backup.policy-started", RESOURCE, policy.name, text)
 
@@ -28,6 +32,7 @@ def open_due_window(tx: Tx, policy: Policy) -> None:
     else:
         text = event_text("backup.policy-missed", name=policy.name, time=rfc3339(policy.next_ms))
         tx.event("backup.policy-missed", RESOURCE, policy.name, text)
+        _renew_roster(tx, policy, policy.next_ms)
         _record_result(tx, policy, "missed", policy.next_ms)
         next_ms = cron.next_after(tx.log_time_ms - window_ms)
     tx.execute("UPDATE backup_policy SET next_ms = ? WHERE name = ?", (next_ms, policy.name))
@@ -49,6 +54,22 @@ def close_window(tx: Tx, policy: Policy, *, missing_vms: int, lacks_center: bool
 def reset_after_restore(tx: Tx, _: str) -> None:
     """Close all windows without a result, and keep the present backups: the original cluster may still list them."""
     tx.execute("UPDATE backup_policy SET ends_ms = 0, deleted_before_ms = 0, inherited_index = ?", (tx.index,))
+
+
+@since(level=5)
+def _renew_roster(tx: Tx, policy: Policy, began_ms: int) -> None:
+    """Record the VMs that a window has to back up. A new VM whose disks are still being written waits for the next."""
+    selected, name = selection.selected(policy.settings.selection), policy.name
+    tx.execute("INSERT OR IGNORE INTO backup_roster VALUES (?, ?)", (name, began_ms))
+    tx.execute(
+        f"DELETE FROM backup_roster_vm WHERE policy = ? AND vm NOT IN (SELECT id FROM vm WHERE {selected.sql})",
+        (name, *selected.values),
+    )
+    tx.execute(
+        f"INSERT OR IGNORE INTO backup_roster_vm SELECT ?, id, ? FROM vm WHERE {selected.sql} "
+        f"AND id NOT IN ({activity.vms_with(activity.RESTORE, activity.CLONE)}) ORDER BY id",
+        (name, began_ms, *selected.values),
+    )
 
 
 def _record_result(tx: Tx, policy: Policy, result: str, began_ms: int) -> None:

@@ -111,7 +111,23 @@ def _vm_backups(reader: Reader, setup: _Setup, states: dict[str, status.StateCou
         return line("backups", "open", "backups.overdue", *step, count=count, name=first.name)
     if gap := states.get("unsupported"):
         return line("backups", "open", "backups.unsupported", "show-backups", **gap.values)
+    if new := states.get("scheduled"):
+        return _first_backups(reader, leaving, new, has_others="ok" in states)
     return line("backups", "ok", "backups.ok", count=states["ok"].vm_count)
+
+
+def _first_backups(
+    reader: Reader, policies: list[Policy], new: status.StateCount, *, has_others: bool
+) -> ChecklistLine:
+    """New VMs do not reopen the line. It is not green before any backup has shown that the policies work."""
+    if has_others:
+        return line("backups", "ok", "backups.ok-soon", **new.values)
+    policy = next((policy for policy in policies if _selects(reader, policy, new.vm)), None)
+    if policy is None:
+        return line("backups", "running", "backups.first", "show-backups", **new.values)
+    if policy.is_open(reader.log_time_ms):
+        return line("backups", "running", "backups.running", "show-backups", count=new.vm_count)
+    return line("backups", "running", "backups.first", "run-policy", policy.name, **new.values)
 
 
 def _selects(reader: Reader, policy: Policy, vm: str) -> bool:

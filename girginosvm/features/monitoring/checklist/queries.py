@@ -14,6 +14,7 @@ from girginosvm.features.monitoring.checklist.operation_lines import acceptance_
 from girginosvm.features.monitoring.checklist.responses import Checklist, ChecklistDismissal, ChecklistLine, LineName
 from girginosvm.features.monitoring.checklist.setup_lines import first_steps, rules_that_are_off
 from girginosvm.features.monitoring.checklist.texts import line
+from girginosvm.features.monitoring.incident.causes import is_anything_lost
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 
@@ -25,6 +26,8 @@ _RESTRICTED: Final = {
     "alerts.ok": ("channel.read", "alerts.ok.unnamed"),
     "recovery-key.waiting": ("recoverykey.read", "recovery-key.waiting"),
 }
+# These steps fail, or add load, while a node or a storage pool is lost.
+_LATER_STEPS: Final = ("run-policy", "test-restore", "run-acceptance-test", "protect-vms")
 
 
 def checklist_lines(reader: Reader, *, is_cut_off: bool) -> list[ChecklistLine]:
@@ -38,6 +41,8 @@ def checklist_lines(reader: Reader, *, is_cut_off: bool) -> list[ChecklistLine]:
         acceptance_line(reader),
         *rules_that_are_off(reader),
     ]
+    if any(each.step in _LATER_STEPS for each in lines) and is_anything_lost(reader):
+        lines = [_after_incident(each) for each in lines]
     if is_cut_off:
         lines = [line(each.name, "unknown", "cut-off") if each.state in ("ok", "running") else each for each in lines]
     dismissals = {
@@ -45,6 +50,13 @@ def checklist_lines(reader: Reader, *, is_cut_off: bool) -> list[ChecklistLine]:
         for row in reader.all("SELECT * FROM checklist_dismissal ORDER BY line")
     }
     return [_with_dismissal(each, dismissals[each.name]) if each.name in dismissals else each for each in lines]
+
+
+def _after_incident(found: ChecklistLine) -> ChecklistLine:
+    """Return the line with the incident as its next step, if its own step has to wait."""
+    if found.step not in _LATER_STEPS:
+        return found
+    return line(found.name, found.state, found.code, "show-incident", **found.values)
 
 
 def unread_lines() -> list[ChecklistLine]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.core.texts.plurals import fill
 from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine, LineName, LineState
 
@@ -28,13 +29,19 @@ TEXTS: Final = {
     "backups.unwritable": "destination {name} refuses changes, since {time}",
     "backups.full": "destination {name} is full, since {time}",
     "backups.some-nodes": "destination {name} fails on {nodes}, since {time}",
-    "backups.failed": "VMs whose last backup has failed: {count}, such as {name}",
-    "backups.no-policy": "VMs that no backup policy selects: {count}, such as {name}",
-    "backups.own-disk": "VMs whose backups are only on their own host: {count}, such as {name}",
-    "backups.unsupported": "adopted VMs, which cannot be backed up: {count}, such as {name}",
-    "backups.running": "backups are being made; VMs left: {count}",
-    "backups.overdue": "VMs without a recent backup: {count}, such as {name}",
-    "backups.ok": "VMs with a recent backup outside their host: all {count}",
+    "backups.failed": "the last backup of {count|VM {name}|{count} VMs, such as {name},} has failed",
+    "backups.no-policy": "no backup policy selects {count|VM {name}|{count} VMs, such as {name}}",
+    "backups.own-disk": "{count|VM {name} has backups only on its|{count} VMs, such as {name}, have backups only on "
+    "their} own host",
+    "backups.unsupported": "{count|VM {name} was|{count} VMs, such as {name}, were} adopted, and cannot be backed up",
+    "backups.running": "backups are being made, and {count|1 VM is|{count} VMs are} left",
+    "backups.overdue": "{count|VM {name} has|{count} VMs, such as {name}, have} no recent backup",
+    "backups.ok": "{count|1 VM has a recent backup outside its host|all {count} VMs have a recent backup outside "
+    "their host}",
+    "backups.first": "{count|VM {name} gets its|{count} VMs, such as {name}, get their} first backup in the next "
+    "window",
+    "backups.ok-soon": "{count|VM {name} gets its|{count} VMs, such as {name}, get their} first backup in the next "
+    "window, and all others have a recent one",
     "center-backup.none": "the database of the cluster has no recent backup outside the hosts",
     "center-backup.running": "the database of the cluster is being backed up",
     "center-backup.ok": "the database of the cluster has a recent backup at {name}",
@@ -46,7 +53,7 @@ TEXTS: Final = {
     "restore-test.no-backup": "a restore test needs a backup outside the hosts first",
     "restore-test.none": "no backup has passed a restore test in the last {days} days",
     "restore-test.running": "a restore test is running",
-    "restore-test.failed": "VMs whose last restore test has failed: {count}, such as {name}",
+    "restore-test.failed": "the last restore test of {count|VM {name}|{count} VMs, such as {name},} has failed",
     "restore-test.unconfirmed": "the backup of {name} was restored and started, but no guest agent has answered",
     "restore-test.ok": "a backup of {name} has passed a restore test in the last {days} days",
     "alerts.none": "no channel gets alerts, so nobody is told of a failure",
@@ -62,21 +69,25 @@ TEXTS: Final = {
     "failover.few-nodes": "failover needs three nodes, one of which can be a witness; with fewer, the VMs of a failed "
     "host stay off",
     "failover.no-vms": "no running VM needs failover",
-    "failover.node-lost": "VMs that should run, but whose node is unreachable: {count}, such as {name}",
+    "failover.node-lost": "{count|VM {name} should run, but its node is|{count} VMs, such as {name}, should run, but "
+    "their nodes are} unreachable",
     "failover.module": "the module ha-vm is disabled, or has no valid licence",
-    "failover.unreplicated": "running VMs without a standby node: {count}, such as {name}",
+    "failover.unreplicated": "{count|VM {name} runs|{count} VMs, such as {name}, run} without a standby node",
     "failover.off": "automatic failover is off",
     "failover.no-spare": "too few voting nodes are online: one more failure would end the quorum",
-    "failover.unprotected": "VMs that would not be taken over now: {count}, such as {name}",
-    "failover.ok": "running VMs that would restart on another node: all {count}",
-    "second-factor.missing": "administrators who sign in with a password alone: {count}",
-    "second-factor.provider": "administrators whose second factor only their identity provider knows of: {count}",
+    "failover.unprotected": "{count|VM {name} would|{count} VMs, such as {name}, would} not be taken over now",
+    "failover.ok": "{count|1 running VM|all {count} running VMs} would restart on another node",
+    "second-factor.missing": "{count|1 administrator signs|{count} administrators sign} in with a password alone",
+    "second-factor.provider": "only the identity provider knows whether {count|1 administrator has|{count} "
+    "administrators have} a second factor",
     "second-factor.ok": "each administrator has a second factor",
     "acceptance-test.never": "the acceptance test has not run yet",
     "acceptance-test.running": "the acceptance test is running",
+    "acceptance-test.after-run": "the upgrade of the hosts will end with the test",
     "acceptance-test.failed": "the cluster has failed the acceptance test",
     "acceptance-test.incomplete": "the acceptance test has no result, because some steps were not tried",
-    "acceptance-test.changed": "hosts that have changed since the test was passed: {count}, such as {name}",
+    "acceptance-test.changed": "{count|host {name} has|{count} hosts, such as {name}, have} changed since the test "
+    "was passed",
     "acceptance-test.ok": "the cluster has passed the acceptance test, and its hosts have not changed since",
     "deletion-delay.off": "a deleted backup cannot be brought back",
     "key-rotation.off": "a rotated key is used before anyone has confirmed a copy of it",
@@ -128,7 +139,7 @@ def line(
     return ChecklistLine(
         name=name,
         state=state,
-        says=TEXTS[code].format(**values),
+        says=fill(TEXTS[code], **values),
         next=COMMANDS[step].format(subject=subject) if step else "",
         code=code,
         values=values,

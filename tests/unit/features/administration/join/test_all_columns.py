@@ -47,7 +47,7 @@ TABLES_LEFT_OUT = {
     "it concerns a VM that the old cluster has lost": {"lost_settings", "lost_row"},
     "the survey of the pool finds it again": {"pool_silent_client"},
     "it needs the list of backups, which stays in the archive": {"restore_user_data"},
-    "backup policies stay in the archive": {"backup_attempt", "copy_debt"},
+    "backup policies stay in the archive": {"backup_attempt", "backup_roster_vm", "copy_debt"},
     "a copy ends with its operation, and can be requested again": {"backup_copy"},
     "its files stay at the destination, where a scan finds them": {"deleted_backup"},
     "records of deletions stay at the destinations, where a scan finds them": {"vm_fate", "vm_record", "vm_record_due"},

@@ -18,6 +18,7 @@ from girginosvm.features.backup.check.commands import VerifyVmBackup
 from girginosvm.features.backup.destination.key_commands import RecordKeyConfirmation, SetKeyRotation
 from girginosvm.features.backup.destination.service import new_key
 from girginosvm.features.backup.policy.commands import RunBackupPolicy
+from girginosvm.features.backup.policy.status import late_policies
 from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.cluster.membership.votes import ReportVoters
@@ -149,7 +150,50 @@ def test_vm_without_a_policy_counts_unless_it_needs_no_backup(engine: Engine, cl
     cluster.create_vm("scratch", tags=("no-backup",))
     assert told(engine, "backups")[0] == "ok"
     cluster.create_vm("db")
-    assert lines(engine)["backups"].says == "VMs that no backup policy selects: 1, such as db"
+    assert lines(engine)["backups"].says == "no backup policy selects VM db"
+    cluster.create_vm("mail")
+    assert lines(engine)["backups"].says == "no backup policy selects 2 VMs, such as db"
+
+
+@pytest.mark.parametrize(("ending", "code"), [("fails", "failed"), ("is missed", "overdue")])
+def test_new_vm_keeps_the_backups_green_unless_its_first_backup_goes_wrong(
+    engine: Engine, cluster: PolicyCluster, ending: str, code: str
+) -> None:
+    cluster.wait(1000)
+    cluster.create_vm("db")
+    assert told(engine, "backups") == ("ok", "ok-soon", "")
+    if ending == "fails":
+        cluster.wait_for_window()
+        cluster.send_steps()
+        cluster.finish(cluster.value("SELECT id FROM vm WHERE name = 'db'"), fails=True)
+    else:
+        cluster.wait_for_window()
+        cluster.wait(DAY_MS // 2)
+        cluster.send_steps()
+    assert told(engine, "backups")[:2] == ("open", code)
+
+
+def test_vm_that_a_policy_selects_after_its_window_is_not_overdue(engine: Engine, cluster: PolicyCluster) -> None:
+    cluster.set(all_vms=False, vms=(cluster.value("SELECT id FROM vm"),))
+    cluster.create_vm("db")
+    cluster.run_window()
+    cluster.set(all_vms=True, vms=())
+    assert (late_policies(engine.reader), told(engine, "backups")) == ((), ("ok", "ok-soon", ""))
+
+
+def test_first_window_of_the_first_policy_is_under_way(engine: Engine) -> None:
+    cluster = PolicyCluster(engine, shared=True)
+    cluster.create_vm("web")
+    cluster.set(all_vms=True)
+    assert told(engine, "backups") == ("running", "first", "run-policy")
+
+
+def test_no_test_is_proposed_while_a_node_is_lost() -> None:
+    with closing(Engine()) as engine:
+        create_members(engine)
+        assert told(engine, "acceptance-test") == ("open", "never", "run-acceptance-test")
+        lose(engine)
+        assert told(engine, "acceptance-test") == ("open", "never", "show-incident")
 
 
 def test_only_a_recent_restore_test_with_an_answer_is_green(engine: Engine, cluster: PolicyCluster) -> None:
@@ -259,7 +303,7 @@ def test_vm_of_an_unreachable_node_leads_to_the_incident_and_is_not_called_runni
         lose(engine, FIRST)
         line = lines(engine)["failover"]
         assert (line.state, line.next) == ("open", "girginosvm incident")
-        assert line.says == "VMs that should run, but whose node is unreachable: 1, such as db"
+        assert line.says == "VM db should run, but its node is unreachable"
         lose(engine, FIRST, away=False)
         assert lines(engine)["failover"].next == "girginosvm ha prepare app"
 

@@ -83,8 +83,8 @@ def execute_all(invocations: list[Invocation], client: Client, console: Console)
     elif any(task.exit_code or task.state == "running" for task in tasks):
         for batch in batches:
             console.print_message(f"All results: {console.prog} operation results {batch}")
-    if any(task.error is None for task in tasks):
-        remote.print_disk_hint(first, console)
+    if first.command["name"] == "vm delete" and any(task.error is None for task in tasks):
+        remote.print_notes(first, client, console, None)
     return next((task.exit_code for task in tasks if task.exit_code), 0)
 
 

@@ -245,6 +245,7 @@ class Invocation:
         self.values = values
         self.options = options
         self._names = names
+        self.first_answer: Any = None  # what the server answered to a change, before its operation ended
 
     def for_each_name(self) -> list[Invocation]:
         """Return an invocation for each name: `vm start a b` is `vm start a` and `vm start b`.

@@ -7,8 +7,11 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
 from girginosvm.core.parsing.text import redact_url
+from girginosvm.core.system.root import resolve_root
 
 if TYPE_CHECKING:
     from girginosvm.core.texts.problem_pages import ProblemPage
@@ -111,3 +114,19 @@ def manual_start_note(advice: Iterable[str], root: str, directories: Iterable[st
 def resolve_socket(option: str | None, root: str, environment: Mapping[str, str]) -> str:
     """Return the agent's socket: from ``--socket``, from GIRGINOSVM_SOCKET, or below the root directory."""
     return option or environment.get("GIRGINOSVM_SOCKET", "") or os.path.join(root, "run/girginosvm/agent.sock")
+
+
+def print_manual_start_note(advice: Iterable[str], invocation: Invocation, console: Console) -> None:
+    """Add a note below advice about systemd units if this node was started without them."""
+    note = manual_start_note(advice, resolve_root(invocation.options._root, invocation.options._environment))
+    if note and invocation.is_table and not is_remote(invocation):
+        console.stdout.flush()
+        console.print_message(note)
+
+
+def is_remote(invocation: Invocation) -> bool:
+    """Return whether the agent may belong to another node, or to an unknown root directory."""
+    options, environment = invocation.options, invocation.options._environment
+    return bool(
+        options._url or options._socket or environment.get("GIRGINOSVM_API") or environment.get("GIRGINOSVM_SOCKET")
+    )

@@ -7,15 +7,14 @@ import io
 import itertools
 import os
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import IO, Final
 
-from girginosvm.cli import commands, local, remote, table_additions
+from girginosvm.cli import commands, local, remote
 from girginosvm.cli.client import REQUEST_TIMEOUT_S, Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import output
-from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.outdated_notes import outdated_notes
 from girginosvm.cli.errors import (
     EXIT_CODES,
@@ -26,12 +25,12 @@ from girginosvm.cli.errors import (
     exit_code_of,
     usage_error,
 )
-from girginosvm.cli.parsing import aliases, arguments, backup_names, command_parser, secret_input
+from girginosvm.cli.parsing import aliases, arguments, command_parser, secret_input
 from girginosvm.cli.parsing.mistaken_options import MistakenOptions
+from girginosvm.cli.running import dispatch
 from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
-_MAX_RESTORED_VMS: Final = 10_000
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
 # The agent answers these commands after it has read a whole archive, host or database.
 _TRANSFERS: Final = (
@@ -89,6 +88,7 @@ class CommandLine:
             )
         except SystemExit as end:  # argparse has printed the help
             return int(end.code or 0)
+        invocation.options._environment = self._environment
         for warning in (*getattr(invocation.options, "_warnings", ()), *arguments.rule_warnings(invocation)):
             self._console.print_message(f"{self._console.prog}: {warning}")
         if command["kind"] == "local":
@@ -103,12 +103,12 @@ class CommandLine:
                 self._console.advise = OwnCommands(client, command["name"]).advise
             if command["name"] in aliases.CREATE_OR_CHANGE.values() and words[name_length - 1] != "set":
                 remote.require_new_name(invocation, client, self._console)
-            exit_code = self._run_remote(invocation, client)
+            exit_code = dispatch.run(invocation, client, self._console)
             self._console.print_paragraphs(outdated_notes(invocation, client))
             return exit_code
         except CliError as error:
             checks_this_host = command["name"] == "doctor" and not invocation.values.get("node")
-            if checks_this_host and error.code in _OFFLINE_CODES and not self._is_remote(invocation):
+            if checks_this_host and error.code in _OFFLINE_CODES and not local.is_remote(invocation):
                 return self._run_offline_doctor(invocation, error.detail)
             mistakes.add_hint(error)
             raise commands.translate_error(command, error, COMMANDS, self._console.prog) from None
@@ -166,14 +166,14 @@ class CommandLine:
             case "doctor logs":
                 from girginosvm.cli.diagnostics.logs import command as logs  # imports the database code
 
-                if self._is_remote(invocation):
+                if local.is_remote(invocation):
                     raise usage_error("doctor logs reads the logs of this host", "run it on the node, without --url")
                 return logs.run(root, invocation, self._console)
             case "run-script":
                 from girginosvm.cli import scripts  # rarely needed
 
                 client = self._create_client(invocation.options)
-                return scripts.run(root, invocation, client, self._console, is_remote=self._is_remote(invocation))
+                return scripts.run(root, invocation, client, self._console, is_remote=local.is_remote(invocation))
             case _:
                 self._show_settings(root, invocation)
         return 0
@@ -196,154 +196,7 @@ class CommandLine:
         output.write_problem_page(
             local.find_page(page["code"]), self._console.stdout, terminal=self._console.stdout_is_tty
         )
-        self._print_manual_start_note(page["commands"], invocation)
-
-    def _run_remote(self, invocation: Invocation, client: Client) -> int:
-        command = invocation.command
-        if command["name"] in backup_names.COMMANDS:
-            backup_names.choose_newest(invocation, client, self._console)
-        if command["name"] == "vm console":
-            from girginosvm.cli import serial_console  # imports aiohttp
-
-            return serial_console.run(invocation, client, self._console, self._environment)
-        if command["name"] == "vm backup files":
-            from girginosvm.cli import backup_files  # rarely needed
-
-            return backup_files.run(invocation, client, self._console)
-        if command["name"] in ("vm import", "vm import finish", "vm import resume", "vm import try"):
-            from girginosvm.cli.transfer import imports  # rarely needed
-
-            return imports.run(invocation, client, self._console)
-        if command["name"].startswith("vm import-host ") and not command["name"].endswith(" cancel"):
-            from girginosvm.cli.transfer import host_imports  # rarely needed
-
-            return host_imports.run(invocation, client, self._console)
-        if command["name"] == "export download" or (command["name"] == "vm export" and invocation.options._output):
-            from girginosvm.cli.transfer import exports  # rarely needed
-
-            save = exports.export_to_file if command["name"] == "vm export" else exports.download
-            return save(invocation, client, self._console)
-        if command["name"].endswith(" screenshot") and invocation.is_table:
-            from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
-
-            write_screenshot(remote.fetch(invocation, client, self._console)["png"], self._console, command["name"])
-            return 0
-        if command["name"] == "cluster restored" and not invocation.values.get("confirm"):
-            self._console.print_result(client.get(invocation.path, {"limit": _MAX_RESTORED_VMS}).value, invocation)
-            return 0
-        if command["name"] == "vm backup restore-all":
-            from girginosvm.cli import restore  # rarely needed
-
-            return restore.restore_all(
-                invocation,
-                client,
-                self._console,
-                lambda: remote.send(invocation, client, can_server_wait=False)[0].value,
-            )
-        if command["name"] in ("vm recover", "node recover"):
-            from girginosvm.cli import recovery  # rarely needed
-
-            if not recovery.prepare(invocation, client, self._console):
-                return 0
-            if command["name"] == "node recover":
-                return recovery.recover_nodes(invocation, client, self._console)
-        if command["name"] in (*commands.HOST_RUNS, "node upgrade resume"):
-            from girginosvm.cli.rolling import host_run  # rarely needed
-
-            return host_run.run(invocation, client, self._console)
-        if command["name"] in ("update apply", "update rollback", "update resume"):
-            from girginosvm.cli.rolling import update  # rarely needed
-
-            return update.run(invocation, client, self._console)
-        if command["name"] in ("cluster selftest run", "cluster selftest show", "cluster selftest report"):
-            from girginosvm.cli.diagnostics import cluster_selftest  # rarely needed
-
-            return cluster_selftest.run(invocation, client, self._console)
-        if command["kind"] == "stream":
-            run = remote.print_stream if command["method"] == "GET" else remote.upload
-            return run(invocation, client, self._console)
-        if command["kind"] == "command":
-            invocations, has_filter = invocation.for_each_name(), getattr(invocation.options, "_filter", None)
-            if len(invocations) == 1 and not has_filter:
-                return remote.execute(invocation, client, self._console)
-            from girginosvm.cli import batch, vm_selection  # rarely needed
-
-            invocations = vm_selection.select_vms(invocation, client, self._console) if has_filter else invocations
-            return batch.execute_all(invocations, client, self._console)
-        if getattr(invocation.options, "_follow", False):
-            from girginosvm.cli.follow_events import follow_events  # rarely needed
-
-            return follow_events(invocation, client, self._console)
-        return self._run_query(invocation, client)
-
-    def _run_query(self, invocation: Invocation, client: Client) -> int:
-        command = invocation.command
-        value = remote.fetch(invocation, client, self._console)
-        next_cursor = value.pop("next", "") if command.get("paged") else ""
-        if command["name"] == "vm cloud-init get" and invocation.is_table:  # as a file, to be edited and set again
-            lines = value["user_data"].splitlines()
-            shown = map(escape_control_characters, lines) if self._console.stdout_is_tty else lines
-            self._console.stdout.writelines(f"{line}\n" for line in shown)
-            return 0
-        if command["name"] == "node log" and invocation.is_table:
-            from girginosvm.cli.display import node_log  # rarely needed
-
-            self._console.stdout.writelines(node_log.log_lines(value))
-            self._print_note(node_log.older_lines_note(value))
-            return 0
-        if command["name"] == "node upgrade output" and invocation.is_table:
-            self._console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in value["lines"])
-            self._print_note("" if value["lines"] else "dnf has written nothing in the last turn of this host.")
-            return 0
-        if command["name"] == "node downtime" and invocation.is_table:
-            lines = table_additions.downtime_lines(value)
-            self._console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in lines)
-            return exit_code_of(command["name"], value)
-        if command["name"] == "rdns zone" and invocation.is_table:  # as a file, for a name server
-            self._console.stdout.writelines(f"{record}\n" for record in value["records"])
-            self._print_note(value.get("warning", ""))
-            return 0
-        if command["name"] == "node list" and invocation.is_table and not invocation.values.get("fields"):
-            table_additions.add_memory_in_use(value["items"], client)
-        if command["name"] == "vm show" and self._console.has_reader(invocation) and not client.is_outdated:
-            value |= table_additions.safety_of(value, client)
-        elif command["name"] == "vm show" and invocation.is_table and not client.is_outdated:
-            value |= table_additions.failing_destinations_of(value, client)
-        if command["name"] == "ha explain" and invocation.is_table and value.get("outdated"):
-            del value["facts"], value["outdated"]  # they would read as present ones
-        self._console.print_result(value, invocation)
-        if command["name"] == "vm list" and invocation.is_table:
-            self._print_note(table_additions.restart_note(value["items"]))
-        if command["name"] == "ha status" and invocation.is_table and value["items"] and not client.is_outdated:
-            for note in table_additions.worst_outage_notes(client):
-                self._print_note(note)
-        if command["name"] in ("net show", "net test", "node network") and invocation.is_table:
-            remote.print_network_warnings(invocation, value, client, self._console)
-        if command["name"] == "vm top" and value["unreachable"]:
-            self._console.print_message(f"not shown: the VMs of unreachable nodes ({', '.join(value['unreachable'])})")
-        if command["name"] == "doctor":
-            self._print_manual_start_note([check.get("next", "") for check in value.get("checks", ())], invocation)
-        if command["name"] == "event verify" and invocation.is_table:
-            self._console.stdout.flush()
-            self._console.print_message(f"The event log is intact: {value['events']:,} events verified.")
-        if command["name"] == "node evacuation" and invocation.is_table:
-            from girginosvm.cli.display.progress import evacuation_summary  # rarely needed
-
-            self._print_note(evacuation_summary(value))
-            for note in table_additions.downtime_notes(value["node"], client):
-                self._print_note(note)
-        if next_cursor:
-            self._console.stdout.flush()  # the hint belongs below the table
-            sort = remote.terminal_sort(invocation, self._console)
-            options = f"{f'--sort {sort} ' if sort else ''}--cursor {next_cursor}"
-            self._console.print_message(f"more rows follow; for the next page: {options}")
-        return exit_code_of(command["name"], value)
-
-    def _print_note(self, text: str) -> None:
-        """Print a text below the table, unless it is empty."""
-        if text:
-            self._console.stdout.flush()
-            self._console.print_message(text)
+        local.print_manual_start_note(page["commands"], invocation, self._console)
 
     def _run_offline_doctor(self, invocation: Invocation, reason: str) -> int:
         """Check this node from its files. ``reason`` says why the agent did not answer."""
@@ -352,22 +205,8 @@ class CommandLine:
         root = resolve_root(invocation.options._root, self._environment)
         value = offline.diagnose(root, self._environment, reason)
         self._console.print_result(value, invocation)
-        self._print_manual_start_note([check["next"] for check in value["checks"]], invocation)
+        local.print_manual_start_note([check["next"] for check in value["checks"]], invocation, self._console)
         return exit_code_of("doctor", value)
-
-    def _print_manual_start_note(self, advice: Iterable[str], invocation: Invocation) -> None:
-        """Add a note below advice about systemd units if this node was started without them."""
-        note = local.manual_start_note(advice, resolve_root(invocation.options._root, self._environment))
-        if note and invocation.is_table and not self._is_remote(invocation):
-            self._console.stdout.flush()
-            self._console.print_message(note)
-
-    def _is_remote(self, invocation: Invocation) -> bool:
-        """Return whether the agent may belong to another node, or to an unknown root directory."""
-        options, environment = invocation.options, self._environment
-        return bool(
-            options._url or options._socket or environment.get("GIRGINOSVM_API") or environment.get("GIRGINOSVM_SOCKET")
-        )
 
     def _create_client(self, options: argparse.Namespace, command: str = "") -> Client:
         environment = self._environment

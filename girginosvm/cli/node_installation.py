@@ -13,7 +13,6 @@ from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, error_from_response, usage_error
 
-COMMAND: Final = "node install"
 _POLL_S: Final = 0.5
 _MAX_OUTAGE_S: Final = 60.0
 _STEPS: Final = {

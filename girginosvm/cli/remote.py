@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import contextlib
 from functools import partial
 from typing import Any, Final
 
-from girginosvm.cli import node_installation, transfers
+from girginosvm.cli import transfers
 from girginosvm.cli.client import Client, Response, new_idempotency_key, with_query
-from girginosvm.cli.commands import Invocation, takes_empty_disks
+from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, usage_error
 from girginosvm.cli.parsing import backup_names
+from girginosvm.cli.running.steps import find_step
 
 _PAGE_SIZE: Final = 500
 _MAX_PAGE_SIZE: Final = 1000
@@ -32,10 +32,6 @@ def fetch(invocation: Invocation, client: Client, console: Console) -> Any:
     value = client.get(invocation.path, invocation.parameters).value
     while invocation.command.get("chunked") and (after := value.pop("next", "")):
         value = client.get(invocation.path, {**invocation.parameters, "after": after}).value
-    if invocation.command["name"] == "vm show" and console.has_reader(invocation):
-        from girginosvm.cli.display.ssh_fields import ssh_fields  # for terminals only
-
-        value |= ssh_fields(client, value["id"])
     return value
 
 
@@ -91,29 +87,10 @@ def _fetch_newest(client: Client, path: str, query: dict[str, Any], max_rows: in
 def execute(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry out a command that changes something, wait until it is done, and return the exit code."""
     command, options = invocation.command, invocation.options
-    if command["name"] == "restore":
-        from girginosvm.cli import restore  # rarely needed
-
-        if not restore.prepare(invocation, client, console):
-            return 0
-    elif takes_empty_disks(command):
-        from girginosvm.cli.display import pool_disks  # rarely needed
-
-        if not pool_disks.prepare(invocation, client, console):
-            return 0
-    elif command["name"] == "backup policy set":
-        from girginosvm.cli.display import policy_change  # rarely needed
-
-        if not policy_change.prepare(invocation, client, console):
-            return 0
-    elif command.get("destructive"):
+    if command.get("destructive"):
         if options._dry_run:
             return confirmation.dry_run([invocation], client, console)
         confirmation.confirm([invocation], client, console)
-    if command["name"] == node_installation.COMMAND:
-        return _install_node(invocation, client, console)
-    if command["name"] == "vm create":
-        _check_size_of_plan(invocation.values, client, console)
     can_server_wait = not options._no_wait and options._timeout is None and not console.stderr_is_tty
     response, ended = send(invocation, client, can_server_wait=can_server_wait)
     value = response.value
@@ -122,49 +99,23 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if operation and is_begun and not options._no_wait:
         ended = _wait_for_operation(client, operation, ended, options._timeout, console)
         value = {**with_names(backup_names.with_backup_taken(value, ended), ended), "state": ended["state"]}
-        if command["name"] == "vm backup verify" and invocation.values.get("boot"):
-            backup = client.get(f"/v1/vm-backups/{value['backup']}").value
-            value |= {"name": backup["vm_name"], "restore_test": backup["restore_test"]}
-        if command["name"] == "backup scan":
-            value |= _scan_counts(client, response.value)
     elif operation and options._no_wait:
         value = _describe_operation(client, operation, value)
-    has_target = command["name"] == "vm migrate" or (command["name"] == "vm clone" and invocation.values.get("node"))
-    if has_target and isinstance(value, dict) and value.get("node"):
-        value["node"] = response.value["node"]  # the operation names the source
-        with contextlib.suppress(CliError):
-            value["node"] = client.get(f"/v1/nodes/{value['node']}").value["name"]
-    if command["name"] == "alert rule set":
-        with contextlib.suppress(CliError):
-            value |= _rule_settings(client, value["rule"])
-    if command["name"] == "backup policy set":
-        with contextlib.suppress(CliError):
-            value = _with_policy_settings(client, value)
+    if complete := find_step(command["name"], "complete"):
+        invocation.first_answer = response.value
+        value = complete(invocation, client, console, value)
     is_plain_table = invocation.is_table and not console.stdout_is_tty
     print_answer(_with_given_names(value, invocation) if is_plain_table else value, invocation, client, console)
-    print_disk_hint(invocation, console)
-    if command["name"] == "checklist dismiss":
-        _note_absent_line(client, value["line"], console)
-    if command["name"] in ("net pool add", "net pool import"):
-        print_network_warnings(invocation, value, client, console)
+    print_notes(invocation, client, console, value)
     if options._no_wait or invocation.values.get("rehearse"):
         return 0
     return _wait_for_membership(client, invocation, value, console)
 
 
-def _check_size_of_plan(values: dict[str, Any], client: Client, console: Console) -> None:
-    """Refuse a size that contradicts the plan, also the default one, which the API takes for no size at all.
-
-    A script only gets a warning from here, so that it keeps its exit code.
-    """
-    given = {name: values[name] for name in ("vcpu", "memory_mb") if name in values}
-    for plan in client.get("/v1/plans").value["items"] if given and values.get("plan") else ():
-        if plan["name"] == values["plan"] and any(plan[name] != value for name, value in given.items()):
-            size = f"{plan['vcpu']} vCPUs and {plan['memory_mb']} MiB of memory"
-            detail = f"plan {plan['name']} sets the size: {size}"
-            if console.stdout_is_tty:
-                raise CliError("Invalid", "body-invalid", detail, hint="leave out --vcpu and --memory, or --plan")
-            console.print_message(f"Note: {detail}.")
+def print_notes(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Print what a command adds below its answer."""
+    if add_notes := find_step(invocation.command["name"], "add_notes"):
+        add_notes(invocation, client, console, answer)
 
 
 def require_new_name(invocation: Invocation, client: Client, console: Console) -> None:
@@ -189,74 +140,6 @@ def print_answer(value: Any, invocation: Invocation, client: Client | None, cons
         answers.print_for_reader(value, invocation, client, console)
     elif value is not None:
         console.print_result(value, invocation)
-
-
-def _scan_counts(client: Client, started: dict[str, Any]) -> dict[str, int]:
-    """Return what a scan has changed. An older cluster does not say it."""
-    with contextlib.suppress(CliError):
-        result = client.get(f"/v1/backup-destinations/{started['destination']}/scan").value
-        if result["operation"] == started["operation"]:
-            return {key: result[key] for key in ("added", "removed", "marked")}
-    return {}
-
-
-def _rule_settings(client: Client, name: str) -> dict[str, Any]:
-    """Return the settings of an alert rule. The answer to a change lacks them: the log does not know the defaults."""
-    rules = client.get("/v1/alert-rules").value["items"]
-    shown = ("enabled", "severity", "delay", "threshold_percent", "tag")
-    found = (rule for rule in rules if rule["name"] == name)
-    return {key: rule[key] for rule in found for key in shown if rule.get(key) not in (None, "")}
-
-
-def _note_absent_line(client: Client, name: str, console: Console) -> None:
-    """Say so if the checklist lacks a line that was dismissed. Some lines are there only while they are open."""
-    with contextlib.suppress(CliError):
-        if all(line["name"] != name for line in client.get("/v1/checklist").value["checklist"]):
-            console.print_message(f"Note: the checklist has no line {name} now. If it appears, it is dismissed.")
-
-
-def _with_policy_settings(client: Client, answer: dict[str, Any]) -> dict[str, Any]:
-    """Add the settings of a backup policy that the answer to a change lacks, with the whole retention in one place."""
-    policy = client.get(f"/v1/backup-policies/{answer['name']}").value
-    kept = ("last", "hourly", "daily", "weekly", "monthly", "yearly", "within")
-    names = [*(f"keep_{name}" for name in kept), "time_zone", "verify", "copy_to", "copy_keep"]
-    settings = {name: policy[name] for name in names if name in policy}
-    return {name: value for name, value in answer.items() if name not in settings} | settings
-
-
-def _install_node(invocation: Invocation, client: Client, console: Console) -> int:
-    """Install a node over SSH. Returns exit code 11 if that still runs after the timeout."""
-    node_installation.ask(invocation, client, console)
-    value = send(invocation, client, can_server_wait=False)[0].value
-    options, hint = invocation.options, f"{console.prog} installation show {value['id']}"
-    if not options._no_wait:
-        try:
-            value = node_installation.follow(client, value, console, timeout_s=options._timeout)
-        except KeyboardInterrupt:
-            console.print_message(f"the installation continues: {hint}")
-            raise
-    shown = ("id", "address", "node", "state")
-    print_answer({name: value[name] for name in shown} if invocation.is_table else value, invocation, client, console)
-    if value["state"] == "running" and not options._no_wait:
-        console.print_message(f"{console.prog}: still running; the installation continues: {hint}")
-        return STILL_RUNNING
-    return 0
-
-
-def print_network_warnings(invocation: Invocation, answer: Any, client: Client, console: Console) -> None:
-    """Say on stderr where the bridge of a network has no card."""
-    from girginosvm.cli.display.network_warnings import warnings_for  # rarely needed
-
-    console.stdout.flush()
-    for line in warnings_for(invocation, answer, client):
-        console.print_message(line)
-
-
-def print_disk_hint(invocation: Invocation, console: Console) -> None:
-    """Say where the disks of deleted VMs are, if they were kept."""
-    if invocation.command["name"] != "vm delete" or invocation.options._no_wait or invocation.values.get("purge"):
-        return
-    console.print_message(f"The disks were kept. To list them: {console.prog} storage disk list")
 
 
 def send(invocation: Invocation, client: Client, *, can_server_wait: bool) -> tuple[Response, dict[str, Any] | None]:

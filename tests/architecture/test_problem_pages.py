@@ -21,7 +21,7 @@ from tests.support import syntax_trees
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # Expressions that compute a problem code, by file, with the codes that they can have. Others fail the test.
 COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
-    ("cli/display/confirmation.py", "f'{noun}-in-use'"): [
+    ("cli/running/questions.py", "f'{noun}-in-use'"): [
         f"{noun}-in-use" for noun in ("customer", "project", "site", "rack")
     ],
     ("cli/rolling/host_run.py", "refusal['code']"): [],  # those of the server

@@ -1,0 +1,1 @@
+"""Runs a parsed command on an agent. `steps` declares what single commands do differently."""

@@ -1,0 +1,128 @@
+"""What single queries print in place of their fields, or add to them. `steps` names these functions."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from girginosvm.cli import local, table_additions
+from girginosvm.cli.client import Client
+from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display.cells import escape_control_characters
+from girginosvm.cli.display.output import Console
+
+
+def screenshot(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Write the image to the standard output."""
+    from girginosvm.cli.display.screenshot import write_screenshot
+
+    write_screenshot(answer["png"], console, invocation.command["name"])
+
+
+def user_data(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Print the user-data as a file, to be edited and set again."""
+    lines = answer["user_data"].splitlines()
+    shown = map(escape_control_characters, lines) if console.stdout_is_tty else lines
+    console.stdout.writelines(f"{line}\n" for line in shown)
+
+
+def host_log(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Print the lines of the log of a host."""
+    from girginosvm.cli.display import node_log
+
+    console.stdout.writelines(node_log.log_lines(answer))
+    _print_notes(console, node_log.older_lines_note(answer))
+
+
+def upgrade_output(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Print what dnf has written."""
+    console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in answer["lines"])
+    _print_notes(console, "" if answer["lines"] else "dnf has written nothing in the last turn of this host.")
+
+
+def downtime(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Print whether a host may go down."""
+    console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in table_additions.downtime_lines(answer))
+
+
+def zone_file(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Print the records as a file for a name server."""
+    console.stdout.writelines(f"{record}\n" for record in answer["records"])
+    _print_notes(console, answer.get("warning", ""))
+
+
+def with_load(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
+    """Add the measured load to the table of nodes."""
+    if invocation.is_table and not invocation.values.get("fields"):
+        table_additions.add_memory_in_use(answer["items"], client)
+    return answer
+
+
+def with_safety(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
+    """Add to a VM its ssh command, and its failover, backups and firewall."""
+    if console.has_reader(invocation):
+        from girginosvm.cli.display.ssh_fields import ssh_fields
+
+        answer |= ssh_fields(client, answer["id"])
+    if client.is_outdated or not invocation.is_table:
+        return answer
+    if console.has_reader(invocation):
+        return answer | table_additions.safety_of(answer, client)
+    return answer | table_additions.failing_destinations_of(answer, client)
+
+
+def without_outdated_facts(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
+    """Leave outdated facts out of a table, where they would read as present ones."""
+    if invocation.is_table and answer.get("outdated"):
+        del answer["facts"], answer["outdated"]
+    return answer
+
+
+def waiting_changes(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Name the VMs whose changes wait for a reboot."""
+    if invocation.is_table:
+        _print_notes(console, table_additions.restart_note(answer["items"]))
+
+
+def worst_outages(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Name the node and the failure domain whose loss would do the most harm."""
+    if invocation.is_table and answer["items"] and not client.is_outdated:
+        _print_notes(console, *table_additions.worst_outage_notes(client))
+
+
+def network_warnings(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Say where the bridge of a network has no card."""
+    from girginosvm.cli.display.network_warnings import warnings_for
+
+    if invocation.is_table or invocation.command["kind"] == "command":
+        _print_notes(console, *warnings_for(invocation, answer, client))
+
+
+def unreachable_nodes(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Name the nodes whose VMs are missing from the list."""
+    if answer["unreachable"]:
+        _print_notes(console, f"not shown: the VMs of unreachable nodes ({', '.join(answer['unreachable'])})")
+
+
+def verified_events(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Say that the event log is intact."""
+    if invocation.is_table:
+        _print_notes(console, f"The event log is intact: {answer['events']:,} events verified.")
+
+
+def evacuation(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Sum up the VMs that are still on a node, and say whether its host may go down."""
+    from girginosvm.cli.display.progress import evacuation_summary
+
+    if invocation.is_table:
+        _print_notes(console, evacuation_summary(answer), *table_additions.downtime_notes(answer["node"], client))
+
+
+def manual_start(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Say so below the checks of `doctor` if this node was started without systemd."""
+    local.print_manual_start_note([check.get("next", "") for check in answer.get("checks", ())], invocation, console)
+
+
+def _print_notes(console: Console, *texts: str) -> None:
+    console.stdout.flush()  # the notes belong below the table
+    for text in filter(None, texts):
+        console.print_message(text)

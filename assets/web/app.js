@@ -17,13 +17,14 @@ import { currentUser, refreshRole } from "./http.js";
 import { t } from "./i18n.js";
 import { hasPage, isAllowed, seesCluster, showProject } from "./permissions.js";
 import { handleKey, showKeyboardHelp } from "./keyboard.js";
+import { entryCrumbs, entryOf } from "./navigation.js";
 import { movedAddress } from "./old_addresses.js";
 import { findRoute } from "./pages/routes.js";
 import { signInPage } from "./pages/sign_in.js";
 import { currentPlace, go, to } from "./router.js";
 import { connect, disconnect, stream, watch, watchStream } from "./store.js";
 
-const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover", "protections", "decisions", "alerts"];
+const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover", "protections", "decisions", "alerts", "firstCustomer"];
 const ROLE_TABLES = ["access_grant", "user_group"];
 const RETRY_MS = 2000;
 const root = document.getElementById("root");
@@ -135,8 +136,8 @@ function loadingPage(name, module) {
 
 // In the sidebar, the top bar and the window's title.
 function showPlace(name) {
-  markCurrentPage(frame.side, name);
-  const crumbs = page.crumbs();
+  markCurrentPage(frame.side, entryOf(name));
+  const crumbs = [...entryCrumbs(name), ...page.crumbs()];
   const scope = seesCluster() && stream.node && t(servingCenter() ? "scope.center" : "scope.node", { name: stream.node });
   document.title = [crumbs.at(-1)[0], scope, "girginosvm"].filter(Boolean).join(" · ");
   showCrumbs(frame.top, scope ? [[scope, to("cluster")], ...crumbs] : crumbs);

@@ -4,7 +4,7 @@ import { dialog } from "./components/forms/dialog.js";
 import { openPalette } from "./components/frame/command_palette.js";
 import { currentUser } from "./http.js";
 import { t } from "./i18n.js";
-import { navigation } from "./navigation.js";
+import { places } from "./navigation.js";
 import { go } from "./router.js";
 
 // How long after "g" the key of a page counts.
@@ -26,7 +26,7 @@ export function showKeyboardHelp(page) {
     ["?", "keys.help"],
   ];
   const lines = shortcuts.flatMap(([key, text]) => [h("dt", {}, h("kbd", {}, key)), h("dd", {}, t(text))]);
-  const pages = navigation().flatMap((entry) => [
+  const pages = places().filter(({ key }) => key).flatMap((entry) => [
     h("dt", {}, h("kbd", {}, "g"), " ", h("kbd", {}, entry.key)),
     h("dd", {}, entry.name),
   ]);
@@ -38,7 +38,7 @@ export function handleKey(event, page) {
   if (!currentUser() || document.querySelector("dialog[open]")) return;
   if ((event.ctrlKey || event.metaKey) && event.key.toLowerCase() === "k") {
     event.preventDefault();
-    return openPalette(navigation());
+    return openPalette(places());
   }
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   const isTyping = event.target.matches("input, textarea, select");
@@ -49,7 +49,7 @@ export function handleKey(event, page) {
   if (isTyping) return;
   if (Date.now() - goPressedAt < GO_MS) {
     goPressedAt = 0;
-    const entry = navigation().find(({ key }) => key === event.key);
+    const entry = places().find(({ key }) => key === event.key);
     if (entry) {
       event.preventDefault();
       return go(entry.address);

@@ -5,6 +5,12 @@ const MOVED = [
   // Tabs of a VM
 
   // Other pages
+  ["backups/key", "backups/settings"],
+  ["backups/site", "backups/settings"],
+  ["customers/offers", "offers"],
+  ["customers/projects", "projects"],
+  ["customers/rdns", "network/rdns"],
+  ["settings/access", "access"],
 ].map(([from, into]) => [new RegExp(`^${from.replace("*", "([^/]+)")}(?=/|$)`), into.replace("*", "$1")]);
 
 /** The address of today for an address that has moved, or null. Further parts and the query are kept. */

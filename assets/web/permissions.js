@@ -101,7 +101,7 @@ const FORM_PERMISSIONS = {
 // The pages of a user who has only roles in projects: those of the account, and those that need a project.
 const ACCOUNT_PAGES = /^(overview|settings)?$/;
 const PROJECT_PAGES =
-  /^(machines(?!\/imports)(\/.*)?|(operations|events)(\/.*)?|alerts|storage(\/kept)?|backups(\/[0-9a-f-]{36})?|settings\/(ssh-keys|access))$/;
+  /^(machines(?!\/imports)(\/.*)?|(operations|events)(\/.*)?|alerts|storage(\/kept)?|backups(\/[0-9a-f-]{36})?|projects(\/[^/]+)?|access|settings\/ssh-keys)$/;
 const NO_ACCESS = { projects: {}, actions: {}, pools: [], destinations: [] };
 let shownProject = "";
 

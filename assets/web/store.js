@@ -65,13 +65,14 @@ const LISTS = {
   restoreState: ["/v1/cluster/restored?limit=1"],
   // Enough to count them. Their texts would bring the translations of all errors into the first view.
   alerts: ["/v1/alerts", { fields: "id,rule,object,severity,state", sort: "severity", limit: "1000" }],
+  firstCustomer: ["/v1/customers?limit=1&fields=id"],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
   operations: ["/v1/operations", { sort: "-created_at", limit: String(NEWEST_ROWS) }],
   events: ["/v1/events", { sort: "-index", limit: String(NEWEST_ROWS) }],
 };
 // These answer with one object. It becomes the row `cluster`.
-const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState"];
+const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState", "firstCustomer"];
 // These answer with all their items, and take no query.
 const UNPAGED = ["numa", "modules"];
 const OFFERED_LISTS = ["plans", "images", "networks", "pools"];
@@ -87,7 +88,7 @@ const LISTS_BY_TABLE = {
   vm_restart: ["vms"],
   start_wait: ["vms"],
   vm_suspension: ["vms"],
-  customer: ["vms"],
+  customer: ["vms", "firstCustomer"],
   project: ["vms"],
   vm_pinning: ["numa"],
   plan: ["plans"],

@@ -1,6 +1,8 @@
 // English texts of the settings, and of tasks that operators need rarely.
 export default {
   "settings.general": "General",
+  "settings.customers.say": "A customer owns projects, has a quota, and can use the tenant portal. The navigation lists Customers once the first one exists.",
+  "settings.customers.open": "Set up customers",
   "settings.sign-in": "Sign-in",
   "settings.ssh-keys": "SSH keys",
   "palette.imports": "Imports",

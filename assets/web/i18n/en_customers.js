@@ -1,9 +1,6 @@
 // English texts of customers and projects. They are loaded with these pages.
 export default {
   "customers.tab.all": "All customers",
-  "customers.tab.projects": "Projects",
-  "customers.tab.offers": "Offers",
-  "customers.tab.rdns": "Reverse DNS",
   "customers.tab.portal": "Tenant portal",
   "customers.tab.mail": "E-mail",
   "customers.tab.maintenance": "Maintenance",
@@ -14,6 +11,8 @@ export default {
   "customer.suspended": "Suspended",
   "customer.suspended-since": "Suspended since {time}.",
   "project.none": "There is no project.",
+  "project.no-vms": "The project has no VM.",
+  "project.quotas": "Quotas of projects",
   "project.no-customer": "No customer",
   "project.count.vms": "VMs: {n}",
   "project.count.networks": "Networks: {n}",

@@ -132,6 +132,7 @@ export default {
   "field.enforce-except": "Not for",
   "hint.enforce-except": "Customers to whom it does not apply.",
   "rdns.none": "No address has a reverse DNS name.",
+  "rdns.names": "Names of addresses",
   "rdns.note": "girginosvm rdns zone prints the records for your name server.",
   "rdns-change": "Change",
   "rdns-set": "Set name",

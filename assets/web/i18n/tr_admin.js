@@ -1,6 +1,8 @@
 // Turkish texts of the settings, and of tasks that operators need rarely.
 export default {
   "settings.general": "Genel",
+  "settings.customers.say": "Müşteri, projelerin sahibidir, bir kotası vardır ve müşteri portalını kullanabilir. İlk müşteri oluşturulduğunda menüde Müşteriler görünür.",
+  "settings.customers.open": "Müşterileri ayarla",
   "settings.sign-in": "Oturum açma",
   "settings.ssh-keys": "SSH anahtarları",
   "palette.imports": "İçe aktarmalar",

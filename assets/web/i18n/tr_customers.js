@@ -1,9 +1,6 @@
 // Turkish texts of customers and projects. They are loaded with these pages.
 export default {
   "customers.tab.all": "Tüm müşteriler",
-  "customers.tab.projects": "Projeler",
-  "customers.tab.offers": "Sunulanlar",
-  "customers.tab.rdns": "Ters DNS",
   "customers.tab.portal": "Müşteri portalı",
   "customers.tab.mail": "E-posta",
   "customers.tab.maintenance": "Bakım",
@@ -14,6 +11,8 @@ export default {
   "customer.suspended": "Askıda",
   "customer.suspended-since": "{time} tarihinden beri askıda.",
   "project.none": "Proje yok.",
+  "project.no-vms": "Projede sanal makine yok.",
+  "project.quotas": "Proje kotaları",
   "project.no-customer": "Müşterisi yok",
   "project.count.vms": "Sanal makine: {n}",
   "project.count.networks": "Ağ: {n}",

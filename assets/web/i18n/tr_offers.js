@@ -132,6 +132,7 @@ export default {
   "field.enforce-except": "Hariç",
   "hint.enforce-except": "Uygulanmayacağı müşteriler.",
   "rdns.none": "Hiçbir adresin ters DNS kaydı yok.",
+  "rdns.names": "Adreslerin adları",
   "rdns.note": "girginosvm rdns zone, kayıtları ad sunucunuz için yazdırır.",
   "rdns-change": "Değiştir",
   "rdns-set": "Kaydı ayarla",

@@ -73,6 +73,6 @@ export function findGroups(query, { vms = [], customers = [], projects = [] }) {
   return [
     ...tagLines(query, vms),
     ...customers.map((customer) => line(customer, t("palette.customer"), to("customers", customer.id))),
-    ...projects.map((project) => line(project, t("col.project"), filteredVms("project", project.name))),
+    ...projects.map((project) => line(project, t("col.project"), to("projects", project.name))),
   ];
 }

@@ -1,6 +1,6 @@
 // What the command palette finds besides the pages of the navigation: their tabs, forms, and tasks of the cluster.
 import { loadTexts, t } from "../i18n.js";
-import { navigation } from "../navigation.js";
+import { places } from "../navigation.js";
 import { hasPage, isAllowed, seesCluster } from "../permissions.js";
 import { go, to } from "../router.js";
 import { downloadCa } from "./access/cluster_ca.js";
@@ -9,13 +9,13 @@ import { verifyEvents } from "./event_verification.js";
 import { showApiAccess } from "./firewall/api_access_list.js";
 import { importNetworks } from "./network/network_import.js";
 
-await Promise.all(["admin", "customers", "racks", "upkeep"].map(loadTexts));
+await Promise.all(["admin", "customers", "grants", "racks", "upkeep"].map(loadTexts));
 
 // Address, text, English words that find the page in each language, and its permission.
 const TABS = [
   ["settings/users", "settings.people", "roles accounts unlock", "user.read"],
   ["settings/tokens", "settings.tokens", "api", "token.read"],
-  ["settings/access", "settings.access", "grants roles rights teams", "access.read"],
+  ["access", "grant.members", "grants roles rights teams", "access.read"],
   ["settings/ssh-keys", "settings.ssh-keys", "ssh key"],
   ["settings/sign-in", "settings.sign-in", "login ldap openid oidc sso second factor"],
   ["settings/modules", "settings.modules", "licences licenses"],
@@ -38,11 +38,12 @@ const TABS = [
   ["backups/policies", "backups.tab.policies", ""],
   ["backups/destinations", "backups.tab.destinations", "s3 sftp"],
   ["backups/center", "backups.tab.center", ""],
-  ["backups/site", "backups.tab.site", "disaster"],
-  ["backups/key", "backups.tab.key", "recovery", "recoverykey.read"],
-  ["customers/projects", "customers.tab.projects", "quotas"],
-  ["customers/offers", "customers.tab.offers", ""],
-  ["customers/rdns", "customers.tab.rdns", "reverse dns ptr"],
+  ["backups/report", "backups.tab.report", "daily"],
+  ["backups/deleted", "backups.tab.deleted", "undelete"],
+  ["backups/settings", "backups.tab.site", "second site disaster"],
+  ["backups/settings", "backups.tab.key", "recovery key", "recoverykey.read"],
+  ["projects", "project.quotas", "quotas"],
+  ["network/rdns", "net.rdns", "reverse dns ptr"],
   ["customers/portal", "customers.tab.portal", "tenant"],
   ["racks/devices", "dcim.tab.devices", ""],
   ["racks/cables", "dcim.tab.cables", ""],
@@ -61,9 +62,13 @@ const FORMS = [
   ["settings/tokens/new", "token.create", "create token"],
   ["cluster/install", "install.title", "add node install"],
 ];
+const createCustomer = async () => (await import("./customers/new_customer.js")).createCustomer();
+const createProject = async () => (await import("./customers/projects.js")).createProject();
 // Text, icon, English words, permission, and what it does.
 const TASKS = [
   ["place.incident", "incident", "incident outage down frozen recover", "", () => go(to("incident"))],
+  ["project-create", "plus", "create project", "project.create", createProject],
+  ["customer-create", "plus", "create customer", "customer.create", createCustomer],
   ["event-verify", "events", "verify event log audit", "event.read", verifyEvents],
   ["net-import", "network", "import networks file", "network.create", importNetworks],
   ["api-list", "network", "guests access api", "firewall.read", showApiAccess],
@@ -83,7 +88,7 @@ export function furtherPages(query) {
   if (!query) return forms;
   const tabs = TABS.filter(([path, , , permission]) => hasPage(path) && isAllowed(permission)).map(([path, key, words]) => {
     const parts = path.split("/");
-    const parent = navigation().find(({ id }) => id === parts[0]);
+    const parent = places().find(({ id }) => id === parts[0]);
     return {
       icon: parent.icon,
       name: t(key),
@@ -97,7 +102,7 @@ export function furtherPages(query) {
     name: t(key).replace("…", ""),
     words,
     action,
-    isWrite: action === importNetworks,
+    isWrite: [importNetworks, createProject, createCustomer].includes(action),
   }));
   return [...tabs, ...forms, ...tasks];
 }

@@ -38,8 +38,7 @@ const policies = lazyPage("backup/policies.js", "policiesPage");
 const destinations = lazyPage("backup/destinations.js", "destinationsPage");
 const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
 const deletedBackups = lazyPage("backup/deleted_backups.js", "deletedBackupsPage");
-const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
-const secondSite = lazyPage("backup/second_site.js", "secondSitePage");
+const backupSettings = lazyPage("backup/backup_settings.js", "backupSettingsPage");
 const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
 const customers = lazyPage("customers/customers.js", "customersPage");
 const customer = lazyPage("customers/customers.js", "customerPage");
@@ -48,6 +47,7 @@ const reverseNames = lazyPage("customers/reverse_names.js", "reverseNamesPage");
 const modules = lazyPage("module/modules.js", "modulesPage");
 const safeguards = lazyPage("safeguard/safeguards.js", "safeguardsPage");
 const projects = lazyPage("customers/projects.js", "projectsPage");
+const project = lazyPage("customers/project.js", "projectPage");
 const portal = lazyPage("customers/portal.js", "portalPage");
 const mail = lazyPage("customers/mail.js", "mailPage");
 const maintenance = lazyPage("customers/maintenance.js", "maintenancePage");
@@ -88,19 +88,18 @@ const BACKUP_PAGES = {
   destinations,
   center: centerBackups,
   deleted: deletedBackups,
-  site: secondSite,
-  key: recoveryKey,
+  settings: backupSettings,
   restored,
 };
 
 const ACROSS_VMS = { snapshots: allSnapshots, schedules: allSchedules };
 const ALERT_PAGES = { silences, rules, channels };
-const SETTINGS_PAGES = { users, tokens, access: grants, "ssh-keys": sshKeys, safeguards, modules, "sign-in": signInSettings };
+const SETTINGS_PAGES = { users, tokens, "ssh-keys": sshKeys, safeguards, modules, "sign-in": signInSettings };
 
 const RACK_PAGES = { site, devices, cables };
 
 // By the first part of the address; each takes the rest of it.
-const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal, mail, maintenance };
+const CUSTOMER_PAGES = { portal, mail, maintenance };
 const ROUTES = {
   overview: (rest) => (seesCluster() ? overview(rest) : ownProjects()),
   incident,
@@ -116,6 +115,7 @@ const ROUTES = {
   racks: ([id, part]) => (Object.hasOwn(RACK_PAGES, id) ? RACK_PAGES[id](part) : id ? rack(id, part) : sites()),
   network(rest) {
     if (rest[0] === "groups") return rest[1] ? securityGroup(rest[1]) : securityGroups();
+    if (rest[0] === "rdns") return reverseNames();
     if (rest[0] === "hosts") return hostDevices(rest[1]);
     return rest[0] === "history" ? addressHistory() : networks(rest);
   },
@@ -124,6 +124,9 @@ const ROUTES = {
   replicas,
   images: (rest) => (rest[0] === "upload" ? upload() : rest[0] === "url" ? imageFromUrl() : images(rest)),
   backups: (rest) => (Object.hasOwn(BACKUP_PAGES, rest[0]) ? BACKUP_PAGES[rest[0]]() : vmBackups(rest)),
+  projects: ([name]) => (name ? project(name) : projects()),
+  access: grants,
+  offers,
   customers: ([id]) => (Object.hasOwn(CUSTOMER_PAGES, id) ? CUSTOMER_PAGES[id]() : id ? customer(id) : customers()),
   operations,
   events,
@@ -135,7 +138,7 @@ const ROUTES = {
 export function findRoute(name, rest) {
   if (!Object.hasOwn(ROUTES, name)) return null;
   if (name === "machines" && Object.hasOwn(ACROSS_VMS, rest[0])) return ACROSS_VMS[rest[0]]();
-  if (rest.at(-1) !== "new") return ROUTES[name](rest);
+  if (rest.at(-1) !== "new" || name === "projects") return ROUTES[name](rest);
   const key = rest.length > 1 ? rest[0] : name;
   if (key === "imports") return importWizard();
   return key === "groups" ? newSecurityGroup() : create(key);

@@ -9,6 +9,7 @@ import { toast } from "../components/toast.js";
 import { beginSession, currentUser, get, send } from "../http.js";
 import { number, t } from "../i18n.js";
 import { seesCluster } from "../permissions.js";
+import { to } from "../router.js";
 import { caSection } from "./access/cluster_ca.js";
 import { passkeysSection } from "./access/passkeys.js";
 import { factorButtons, factorText } from "./access/second_factor.js";
@@ -102,9 +103,19 @@ async function loadAccount() {
   return account.uses_password ? { ...account, passkeys: await get("/v1/auth/passkeys") } : account;
 }
 
+// The navigation lists Customers only once a customer exists, so the settings lead to the first one.
+const customersSection = () =>
+  h(
+    "section",
+    { class: "section" },
+    h("div", { class: "section-head" }, h("h2", {}, t("place.customers"))),
+    h("p", { class: "muted pad" }, t("settings.customers.say")),
+    h("p", { class: "btns" }, h("a", { class: "btn compact", href: to("customers") }, t("settings.customers.open"))),
+  );
+
 function generalSections() {
   const element = h("div", { class: "stack" });
-  const clusterSections = seesCluster() ? [defaultModelSection(), retentionSection(), caSection()] : [];
+  const clusterSections = seesCluster() ? [defaultModelSection(), retentionSection(), caSection(), customersSection()] : [];
   let account = null;
   let sessions = [];
   function load() {

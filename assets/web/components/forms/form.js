@@ -86,7 +86,8 @@ export function form(
         ),
       );
   const visible = fieldsets(false);
-  const more = folded.length ? h("details", {}, h("summary", {}, t("form.more")), fieldsets(true)) : null;
+  const hidden = fieldsets(true);
+  const more = hidden.length ? h("details", {}, h("summary", {}, t("form.more")), hidden) : null;
   const element = h("div", { class: "form" }, summary, visible, more);
 
   function row(name, property) {

@@ -57,14 +57,21 @@ export function sidebar() {
   );
 }
 
+/** List Customers only if a customer exists, or while one of its pages is open. */
+function showCustomers(element) {
+  const exists = rowsOf("firstCustomer").get("cluster")?.items.length > 0;
+  for (const link of element.querySelectorAll('[data-place="customers"]'))
+    link.parentElement.hidden = !exists && !link.hasAttribute("aria-current");
+}
+
 /** Update the counts, and which panel this is: of which node and cluster, and whether it is a center. */
 export function updateSidebar(element) {
   const needs = seesCluster() ? attentionItems(stream.halted).filter((item) => item.kind !== "unknown") : [];
   const counts = {
     machines: rowsOf("vms").size,
-    operations: [...rowsOf("operations").values()].filter((operation) => operation.state === "running").length,
+    activity: [...rowsOf("operations").values()].filter((operation) => operation.state === "running").length,
     overview: needs.length,
-    cluster: members().filter((member) => member.reached === false).length,
+    nodes: members().filter((member) => member.reached === false).length,
   };
   for (const [id, count] of Object.entries(counts)) {
     for (const end of element.querySelectorAll(`[data-place="${id}"] .end`))
@@ -72,6 +79,8 @@ export function updateSidebar(element) {
   }
   for (const end of element.querySelectorAll('[data-place="overview"] .end'))
     end.classList.toggle("fault", needs.some((item) => item.kind === "fault"));
+  for (const end of element.querySelectorAll('[data-place="nodes"] .end')) end.classList.add("fault");
+  showCustomers(element);
   const alerts = alertSummary();
   for (const end of element.querySelectorAll('[data-place="alerts"] .end')) {
     end.textContent = alerts.count;
@@ -94,11 +103,12 @@ export function updateSidebar(element) {
   }
 }
 
-/** Mark the page that is open. */
+/** Mark the entry whose page is open. */
 export function markCurrentPage(element, id) {
   const mark = (link, isCurrent) =>
     isCurrent ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current");
   for (const link of element.querySelectorAll("[data-place]")) mark(link, link.dataset.place === id);
+  showCustomers(element);
   // In a narrow window the button of the menu stands for the pages in it.
   mark(element.querySelector(".more > button"), element.querySelector("#more-pages [aria-current]"));
 }

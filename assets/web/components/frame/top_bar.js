@@ -4,7 +4,7 @@ import { cluster, isSingleNode } from "../../cluster_state.js";
 import { currentUser, signOut } from "../../http.js";
 import { t } from "../../i18n.js";
 import { seesCluster } from "../../permissions.js";
-import { navigation } from "../../navigation.js";
+import { places } from "../../navigation.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { openDocumentation } from "../documentation_link.js";
@@ -22,7 +22,7 @@ export function topBar(showHelp) {
   const account = h("button", { type: "button", class: "account", "aria-label": label, title: name }, initials);
   const search = h(
     "button",
-    { type: "button", class: "search-button", title: t("palette.hint"), onclick: () => openPalette(navigation()) },
+    { type: "button", class: "search-button", title: t("palette.hint"), onclick: () => openPalette(places()) },
     icon("search"),
     h("span", {}, t("search.short")),
     h("kbd", { "aria-hidden": "true" }, "Ctrl K"),

@@ -1,9 +1,11 @@
 // A page with a list: title, views, filter, rows, totals. The filter is kept in the address.
 import { number, t } from "../../i18n.js";
+import { tabsBeside } from "../../navigation.js";
 import { mayOpenForm } from "../../permissions.js";
 import { currentPlace, preference, setQuery } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
+import { entryHeader } from "../tabbed_pages.js";
 import { columnChoice } from "./column_choice.js";
 import { filterChips } from "./filter_chips.js";
 import { rowMenuColumn } from "./row_menu.js";
@@ -18,6 +20,7 @@ import { table } from "./table.js";
  * `footer(rows)`: texts. `create`, `secondary`: buttons {text, short, address}. `links`: [{text,
  * address, count, isCurrent}] to related lists. `subscribeTo`: [(listener) => stop], what else changes the rows.
  * `layouts`: [{id, label, icon, make}], if rows can be shown in other ways than as a table; the table is the first.
+ * `place`: the first part of the address. If that is a tab of an entry, the title and tabs of the entry head the list.
  * `header`: {element, end()}, in place of the title. `selection`: as in `rowSelection`; only the table has it.
  * `rowMenu`: as in `rowMenuColumn`. `watchLive`: (listener) => stop, what changes the live columns. `related`:
  * [{text, address}], links after the views. If a column `isOptional`, the user can choose the columns.
@@ -26,6 +29,7 @@ import { table } from "./table.js";
 export function listPage({
   kind,
   title,
+  place,
   header,
   columns,
   open,
@@ -145,10 +149,14 @@ export function listPage({
     h("a", { class: "btn compact primary", href: create.address }, icon("plus"), create.text),
   ];
   const linkTabs = h("nav", { class: "views tabs", "aria-label": t("views") });
+  const ownHeader = () =>
+    tabsBeside(place).length
+      ? entryHeader(place, [tools, button])
+      : h("div", { class: "title" }, h("h1", {}, title), h("div", { class: "btns" }, tools, button));
   const element = h(
     "section",
     { class: "list", "aria-label": title },
-    header?.element ?? h("div", { class: "title" }, h("h1", {}, title), h("div", { class: "btns" }, tools, button)),
+    header?.element ?? ownHeader(),
     errorBanner,
     views.length > 0 && tabs,
     links.length > 0 && linkTabs,

@@ -13,6 +13,7 @@ const OTHER_PAGES = [
   "health",
   "groups",
   "history",
+  "rdns",
   "vpc",
   "snapshots",
   "schedules",

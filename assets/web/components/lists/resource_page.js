@@ -28,6 +28,7 @@ export function resourcePage({ name, kind, list, detail, rest }) {
   const listing = listPage({
     kind,
     title,
+    place: name,
     sort: "name",
     text: (row) => Object.values(row).flat().join(" "),
     footer: (rows) => [t("rows", { n: number(rows.length) })],
@@ -49,7 +50,7 @@ export function resourcePage({ name, kind, list, detail, rest }) {
 /** A list that fills the page. `stay(rest)`: whether an address is still this list. */
 export function fullWidthList(name, list, stay) {
   const title = t(`place.${name}`);
-  const page = listPage({ title, ...list });
+  const page = listPage({ title, place: name, ...list });
   return {
     ...page,
     element: h("div", { class: "split" }, page.element),

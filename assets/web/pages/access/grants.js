@@ -1,17 +1,20 @@
-// The tab Project access of the settings: who has which role in which project.
+// Who has which role in which project.
 import { fact } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { dialog } from "../../components/forms/dialog.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
+import { placePage } from "../../components/tabbed_pages.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
 import { fetchAll, get } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
+import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
-import { rowButton, settingsTab } from "../settings_frame.js";
+import { rowButton } from "../settings_frame.js";
+import { whoControl } from "./who_control.js";
 
 await loadTexts("grants");
 
@@ -41,14 +44,14 @@ function showGranted(answer) {
   if (reach) showReach(answer).catch(showFailure);
 }
 
-/** Open the dialog that gives a role in a project. `who`: the user or token, if it is known already. */
-export async function grantRole(who = "") {
+/** Open the dialog that gives a role in a project. `who`, `project`: those that are known already. */
+export async function grantRole(who = "", project = "") {
   const projects = await fetchAll("/v1/projects", { sort: "name", fields: "name" }).catch((problem) => void showFailure(problem));
   if (!projects) return;
   const choices = projects.filter(({ name }) => isAllowed("access.change", name)).map(({ name }) => [name, name]);
   if (!choices.length) return toast(t("grant.no-project"), "attn");
-  const overrides = { who: named("grant-who"), project: named("grant-project", { choices }), role: roleField() };
-  keyedDialog("GrantAccess", "grant", {}, { formOptions: { overrides, preset: { who } }, done: showGranted });
+  const overrides = { who: named("grant-who", await whoControl(who)), project: named("grant-project", { choices }), role: roleField() };
+  keyedDialog("GrantAccess", "grant", {}, { formOptions: { overrides, preset: { who, ...(project && { project }) } }, done: showGranted });
 }
 
 const changeGrant = ({ who, project, role }) =>
@@ -88,10 +91,10 @@ async function explain({ who, project }) {
   const box = dialog(t("grant-explain.title", { who, project }), [h("dl", { class: "facts" }, explanationFacts(answer))], [close]);
 }
 
-const grantLine = (grant) =>
+const grantLine = (grant, namesProject) =>
   line(
     grant.who,
-    tag(grant.project),
+    namesProject ? h("a", { href: to("projects", grant.project) }, tag(grant.project)) : [],
     detail(roleText(grant.role), t("grant.by", { name: grant.granted_by }), time(grant.granted_at)),
     moreMenu(`${grant.who}, ${grant.project}`, [
       ["grant-explain", "", () => explain(grant)],
@@ -100,16 +103,20 @@ const grantLine = (grant) =>
     ]),
   );
 
+/** The section with the members of a project, or with those of all projects. */
+export const memberList = (project) =>
+  loadedList({
+    path: `/v1/access?${new URLSearchParams({ filter: `scope=project${project ? `,project=${project.name}` : ""}`, limit: 1000 })}`,
+    tables: ["access_grant"],
+    title: t(project ? "grant.members" : "place.access"),
+    lines: (grants, hasMore) => [
+      ...grants.map((grant) => grantLine(grant, !project)),
+      ...(hasMore ? [h("li", { class: "muted" }, t("grant.more"))] : []),
+    ],
+    emptyText: t(project ? "grant.no-members" : "grant.none"),
+    button: () => rowButton(t("grant"), () => grantRole("", project?.name)),
+    note: t("grant.note"),
+  });
+
 /** The page. */
-export const grantsPage = () =>
-  settingsTab("access", () => [
-    loadedList({
-      path: "/v1/access?filter=scope%3Dproject&limit=1000",
-      tables: ["access_grant"],
-      title: t("settings.access"),
-      lines: (grants, hasMore) => [...grants.map(grantLine), ...(hasMore ? [h("li", { class: "muted" }, t("grant.more"))] : [])],
-      emptyText: t("grant.none"),
-      button: () => rowButton(t("grant"), () => grantRole()),
-      note: t("grant.note"),
-    }),
-  ]);
+export const grantsPage = () => placePage("access", () => [memberList()], "access.read");

@@ -12,7 +12,7 @@ await loadTexts("grants");
 function projectPart([project, role]) {
   const quota = quotaSection({ project }, project);
   const link = h("a", { class: "btn compact", href: `${to("machines")}?${new URLSearchParams({ project })}` }, t("place.machines"));
-  const head = h("div", { class: "section-head with-button" }, h("h2", {}, project, " ", tag(t(`role.${role}`))), link);
+  const head = h("div", { class: "section-head with-button" }, h("h2", {}, h("a", { href: to("projects", project) }, project), " ", tag(t(`role.${role}`))), link);
   return { element: h("div", {}, head, quota.element), end: quota.end };
 }
 

@@ -29,16 +29,16 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "pool") return to("storage", object.split("/").pop());
   if (resource === "disk") return to("storage", "health", node || object.split("/")[0]);
   if (resource === "customer") return to("customers", object);
-  if (resource === "project") return to("customers", "projects");
+  if (resource === "project") return to("projects", object);
   if (resource === "placement-rule") return to("placement");
   if (resource === "rack") return to("racks", object);
   if (resource === "backup-policy") return to("backups", "policies");
-  if (resource === "destination" && object.includes("/")) return to("backups", "site");
+  if (resource === "destination" && object.includes("/")) return to("backups", "settings");
   if (resource === "update") return to("updates");
   if (resource === "host_run" || PACKAGE_RULES.test(rule)) return to("updates", "hosts");
   if (resource === "channel") return to("alerts", "channels");
   if (resource === "destination") return to("backups", "destinations");
-  if (object === "recovery-key") return to("backups", "key");
+  if (object === "recovery-key") return to("backups", "settings");
   // A witness has no page of its own.
   if (resource === "node" && node) return to("nodes", node);
   return to(...(CLUSTER_PAGES[object] ?? ["cluster"]));

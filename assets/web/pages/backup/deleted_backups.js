@@ -7,6 +7,7 @@ import { loadedList } from "../../components/lists/loaded_list.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { stateMark } from "../../components/status.js";
 import { dateTime, number, period, t } from "../../i18n.js";
+import { to } from "../../router.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { backupPage } from "./backup_frame.js";
 
@@ -43,7 +44,8 @@ function rulesLine(rules) {
   );
 }
 
-function rulesSection() {
+/** The section with the rules for deletions. */
+export function deletionRules() {
   const element = h("div", { class: "loaded-list" });
   const show = (rules) => element.replaceChildren(section(t("deletion-rules"), [rulesLine(rules)]));
   return { element, end: liveAnswer("/v1/backup-deletion", ["deletion_rules"], show, showFailure).end };
@@ -71,7 +73,6 @@ function deletedLine(backup) {
 /** The page. */
 export const deletedBackupsPage = () =>
   backupPage("deleted", () => [
-    rulesSection(),
     loadedList({
       path: `/v1/deleted-backups?limit=${MAX_SHOWN}`,
       tables: ["deleted_backup", "destination"],
@@ -81,5 +82,6 @@ export const deletedBackupsPage = () =>
         ...(hasMore ? [line(t("deleted.more", { n: number(MAX_SHOWN) }), [], [], [])] : []),
       ],
       emptyText: t("deleted.none"),
+      button: () => h("a", { class: "btn compact", href: to("backups", "settings") }, t("deletion-rules")),
     }),
   ]);

@@ -38,6 +38,9 @@ const FIELDS_BY_KIND = {
   gdrive: ["path", "client_id", "client_secret", "drive_token", "service_account", "shared_drive"],
 };
 const MODES = ["append_only", "read_only"];
+// Under "More options", because their defaults suit most servers.
+const FOLDED = ["port", "bucket_in_host", "region", "ca_cert", "insecure", "connections", "at", "shared_drive", ...MODES];
+const FOLDED_FOR_S3 = ["name", "path"];
 const MARKED_KINDS = ["local", "sftp", "ftp", "webdav", "rest"];
 // The flag that takes each secret on the command line.
 const SECRET_FLAGS = {
@@ -73,8 +76,13 @@ function formOf(kind, current = {}) {
     if (current.credentials?.includes(name) || (name === "ca_cert" && current.has_ca_cert))
       placeholders[name] = () => t("destination.unchanged");
   }
-  return { only: ["name", ...fields], overrides, placeholders };
+  for (const name of [...FOLDED, ...(kind === "s3" ? FOLDED_FOR_S3 : [])].filter((each) => each in overrides))
+    overrides[name]["x-form"] = { ...overrides[name]["x-form"], group: "destination-more" };
+  return { only: ["name", ...fields], overrides, placeholders, folded: ["destination-more"] };
 }
+
+/** The name of a new destination. Without one, a bucket lends its name. */
+const nameOf = ({ name, bucket = "" }) => name || bucket.replaceAll(".", "-");
 
 const withoutNulls = (values) => Object.fromEntries(Object.entries(values).filter(([, value]) => value !== null));
 
@@ -99,8 +107,13 @@ async function add(kind, name = "", next = () => {}) {
     { kind: kindText(kind) },
     {
       fixed: { kind },
-      formOptions: { ...formOf(kind), preset: { name } },
-      adjust: withoutNulls,
+      formOptions: {
+        ...formOf(kind),
+        preset: { name },
+        placeholders: { name: (values) => nameOf(values) },
+        consequences: { bucket: (bucket, values) => bucket && t("destination.named", { name: nameOf(values) }) },
+      },
+      adjust: (values) => withoutNulls({ ...values, name: nameOf(values) }),
       done(answer) {
         name = answer.name;
         showAccess(answer);
@@ -108,7 +121,7 @@ async function add(kind, name = "", next = () => {}) {
       afterwards: () => next(name),
     },
   );
-  if (name) skipName();
+  if (name && kind !== "s3") skipName();
 }
 
 /** Ask for the kind of a new destination, and then for its settings. `next(name)` is called when it was added. */

@@ -23,11 +23,13 @@ const RULES = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
 const COUNTS = RULES.map((rule) => `keep_${rule}`);
 const FIELDS_BY_GROUP = {
   what: ["destination"],
-  selection: ["all_vms", ...SELECTORS, "plans", "center"],
-  window: [...TIME_FIELDS, "window", "bandwidth_mib_s", "verify", "restore_test", "enabled"],
+  selection: ["all_vms", ...SELECTORS, "plans"],
+  window: TIME_FIELDS,
   retention: [...COUNTS, "keep_within", "time_zone", "keep_deleted", "keep_inherited", "keep_utc_days"],
   copies: ["copy_to", "copy_keep"],
+  "policy-runs": ["center", "window", "bandwidth_mib_s", "verify", "restore_test", "enabled"],
 };
+const FOLDED_GROUPS = ["retention", "copies", "policy-runs"];
 const NEW_POLICY = {
   all_vms: true,
   center: true,
@@ -63,9 +65,14 @@ function formOf(policy, choices, times) {
   // A restore, another destination or an upgrade switches these on, and the form only lets the user switch them off.
   const without = ["keep_inherited", "keep_utc_days"].filter((name) => !policy[name]);
   const only = ["name", ...Object.values(FIELDS_BY_GROUP).flat()];
-  const { consequences, onChange } = times;
-  return { groups: Object.keys(FIELDS_BY_GROUP), only, overrides, without, consequences, onChange };
+  const groups = Object.keys(FIELDS_BY_GROUP).filter((group) => !FOLDED_GROUPS.includes(group));
+  const consequences = { ...times.consequences, destination: (_, values) => foldedText(values) };
+  return { groups, folded: FOLDED_GROUPS, only, overrides, without, consequences, onChange: times.onChange };
 }
+
+/** What the fields under "More options" decide about the backups at the destination. */
+const foldedText = (values) =>
+  [t("policy.folded", { keeps: retentionText(values) }), values.center && t("policy.folded.center")].filter(Boolean).join(" ");
 
 /** The values to send. One selector replaces the whole selection, so the unchanged ones go with it. */
 function withSelection(policy, changes) {
@@ -93,12 +100,13 @@ async function create(policies, choices, { destination = choices[0][0], isGuided
   const times = windowTimes();
   const form = formOf(policy, choices, times);
   let runsNow = isGuided;
+  const runNow = { ...named("policy-run-now")["x-form"], group: isGuided ? "window" : "policy-runs" };
   await keyedDialog(
     "SetBackupPolicy",
     "policy-create",
     {},
     {
-      extraFields: { ...times.extraFields, run_now: { type: "boolean", default: runsNow, ...named("policy-run-now") } },
+      extraFields: { ...times.extraFields, run_now: { type: "boolean", default: runsNow, "x-form": runNow } },
       formOptions: {
         ...form,
         only: [...form.only, "run_now"],

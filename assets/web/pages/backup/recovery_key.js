@@ -8,7 +8,6 @@ import { stateMark } from "../../components/status.js";
 import { send } from "../../http.js";
 import { dateTime, t } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
-import { backupPage } from "./backup_frame.js";
 
 const PERMISSION = "recoverykey.change";
 
@@ -78,18 +77,16 @@ const firstKeyLine = () =>
     changeButton(t("key-create"), "recoverykey.show", () => show()),
   );
 
-/** The page. */
-export const recoveryKeyPage = () =>
-  backupPage("key", () => [
-    loadedList({
-      path: "/v1/backup-keys",
-      tables: ["backup_key", "backup_key_rule"],
-      title: t("key.title"),
-      lines: (keys) => [
-        ...(keys.some((key) => key.current) ? [] : [firstKeyLine()]),
-        ...keys.toSorted((a, b) => b.waiting - a.waiting || b.current - a.current).map(keyLine),
-      ],
-      button: () => changeButton(t("key-add"), PERMISSION, addKey),
-      note: t("key.note"),
-    }),
-  ]);
+/** The section with the keys. */
+export const recoveryKeys = () =>
+  loadedList({
+    path: "/v1/backup-keys",
+    tables: ["backup_key", "backup_key_rule"],
+    title: t("key.title"),
+    lines: (keys) => [
+      ...(keys.some((key) => key.current) ? [] : [firstKeyLine()]),
+      ...keys.toSorted((a, b) => b.waiting - a.waiting || b.current - a.current).map(keyLine),
+    ],
+    button: () => changeButton(t("key-add"), PERMISSION, addKey),
+    note: t("key.note"),
+  });

@@ -9,7 +9,6 @@ import { dateTime, number, period, t, translateMessage } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
-import { backupPage } from "./backup_frame.js";
 import { remarksOf, restoreAllButton, siteFields } from "./restore_all.js";
 
 const FIELDS = ["networks", "pools", "left_out", "with_deleted", "other_lines", "scan", "max_age", "restore_test"];
@@ -81,23 +80,22 @@ const vmLine = (vm) =>
     problemNote(vm) || (vm.remarks.length > 0 && h("p", { class: "small secondary" }, remarksOf(vm).join("; "))),
   ]);
 
-/** The page. */
-export const secondSitePage = () =>
-  backupPage("site", () => [
-    loadedList({
-      path: "/v1/backup-sites",
-      tables: TABLES,
-      title: t("site.title"),
-      lines: (sites) => sites.map(siteLine),
-      emptyText: t("site.none"),
-      button: () => changeButton(t("second-site-create"), "secondsite.change", () => withDestinations(create)),
-      note: t("site.note"),
-    }),
-    loadedList({
-      path: "/v1/backup-site-vms",
-      tables: TABLES,
-      title: t("site.vms"),
-      lines: (vms) => vms.toSorted((a, b) => rank(a) - rank(b)).map(vmLine),
-      emptyText: t("site.vms.none"),
-    }),
-  ]);
+/** The sections with the watched sites and their VMs. */
+export const secondSiteSections = () => [
+  loadedList({
+    path: "/v1/backup-sites",
+    tables: TABLES,
+    title: t("site.title"),
+    lines: (sites) => sites.map(siteLine),
+    emptyText: t("site.none"),
+    button: () => changeButton(t("second-site-create"), "secondsite.change", () => withDestinations(create)),
+    note: t("site.note"),
+  }),
+  loadedList({
+    path: "/v1/backup-site-vms",
+    tables: TABLES,
+    title: t("site.vms"),
+    lines: (vms) => vms.toSorted((a, b) => rank(a) - rank(b)).map(vmLine),
+    emptyText: t("site.vms.none"),
+  }),
+];

@@ -11,7 +11,7 @@ import { bytes, causeText, dateTime, loadTexts, number, t } from "../../i18n.js"
 import { isAllowed, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { filterList, loadState, rowsOf } from "../../store.js";
-import { backupHeader, isBackupTab } from "./backup_frame.js";
+import { backupHeader, isBackupTab, relatedLists } from "./backup_frame.js";
 import { runningOperations, workNote } from "./running_work.js";
 import { backupButtons, excludedText } from "./vm_backup_actions.js";
 
@@ -111,6 +111,7 @@ export function vmBackupsPage(rest) {
     list: {
       header: { element: backupHeader(""), end() {} },
       views: views(),
+      related: relatedLists(),
       log: newestMatches,
       sort: "taken_at.down",
       text: (backup) => backup.vm_name,

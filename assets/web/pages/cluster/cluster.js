@@ -15,6 +15,7 @@ import { bar, h, icon, shape } from "../../components/dom.js";
 import { menu } from "../../components/menu.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
+import { entryHeader } from "../../components/tabbed_pages.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { causeText, duration, mebibytes, number, t } from "../../i18n.js";
@@ -290,7 +291,7 @@ function heading(membership) {
   return h(
     "div",
     { class: "head" },
-    h("h1", { class: "same" }, t("place.cluster"), " ", h("span", { class: `badge ${kind}`, title: cause }, shape(kind), word)),
+    h("h2", {}, t("place.cluster"), " ", h("span", { class: `badge ${kind}`, title: cause }, shape(kind), word)),
     h(
       "div",
       { class: "btns end" },
@@ -326,12 +327,12 @@ export function clusterPage() {
     h("div", { class: "section-head" }, h("h2", {}, t("cluster.members")), count),
     h("div", { class: "wide-scroll" }, table.element),
   );
-  const element = h("div", { class: "page" }, h("p", { class: "secondary" }, t("loading")));
+  const body = h("div", { class: "tabbed-body cluster-page" }, h("p", { class: "secondary" }, t("loading")));
   let fingerprint = "";
   function draw() {
     const { membership } = cluster;
     if (!membership) return;
-    if (!top.parentNode) element.replaceChildren(top, list, tokens.element, side, healthChecks());
+    if (!top.parentNode) body.replaceChildren(top, list, tokens.element, side, healthChecks());
     table.show(members());
     count.textContent = number(members().length);
     certificate.show(cluster.centers.length > 0);
@@ -355,7 +356,7 @@ export function clusterPage() {
   const clock = setInterval(draw, 5000);
   draw();
   return {
-    element,
+    element: h("div", {}, entryHeader("cluster"), body),
     crumbs: () => [[t("place.cluster"), ""]],
     stay: (name, rest) => name === "cluster" && !rest.length,
     end() {

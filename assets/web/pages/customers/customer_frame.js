@@ -7,9 +7,6 @@ await loadTexts("customers");
 
 const TABS = {
   "": "customer.read",
-  projects: "project.read",
-  offers: "offer.read",
-  rdns: "rdns.read",
   portal: "portal.read",
   mail: "mail.read",
   maintenance: "maintenance.read",

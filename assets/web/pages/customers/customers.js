@@ -1,7 +1,7 @@
-// The list of customers, the page of one, and the dialogs that create, change and delete them.
+// The list of customers, the page of one, and the dialogs that change and delete them.
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
-import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { keyedDialog } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { liveAnswer } from "../../components/live_answer.js";
@@ -9,38 +9,14 @@ import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
-import { proposeQuota } from "../usage/quota.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { customersTab, suspensionMarks } from "./customer_frame.js";
 import { SECTIONS } from "./customer_sections.js";
 import { endCustomer } from "./end_dialog.js";
+import { createCustomer, labelled, SETTINGS } from "./new_customer.js";
 import { customerSuspensionItem } from "./suspension_dialogs.js";
 
-// The settings of a customer, each with the value that an empty field stands for.
-const SETTINGS = { name: "", email: "", external_id: "", self_service: false, require_second_factor: false, notes: "" };
-const labelled = (names) => Object.fromEntries(names.map((name) => [name, named(`customer-${name}`)]));
 const pageOf = (customer) => to("customers", customer.id);
-
-/** With self-service the dialog also shows a quota, which is set by a second request. */
-function createDialog(quota) {
-  const { preset, placeholders } = quota;
-  let typed = {};
-  keyedDialog("CreateCustomer", "customer-create", {}, {
-    extraFields: quota.schemas,
-    formOptions: { overrides: labelled([...Object.keys(SETTINGS), "project"]), preset, placeholders },
-    adjust(values) {
-      typed = values;
-      return Object.fromEntries(Object.entries(values).filter(([name]) => !(name in quota.schemas)));
-    },
-    isReady: (values) => !values.self_service || quota.isValid(typed),
-    async done(customer) {
-      if (customer.self_service) await quota.save(customer, typed).catch(showFailure);
-      go(pageOf(customer));
-    },
-  });
-}
-
-const create = () => proposeQuota().then(createDialog, showFailure);
 
 function change(customer) {
   const names = Object.keys(SETTINGS);
@@ -100,7 +76,7 @@ export const customersPage = () =>
       title: t("place.customers"),
       lines: (rows, hasMore) => [...rows.map(customerLine), hasMore ? line(t("customers.more"), [], []) : []].flat(),
       emptyText: t("customer.none"),
-      button: () => changeButton(t("customer-create"), "customer.create", create),
+      button: () => changeButton(t("customer-create"), "customer.create", createCustomer),
     }),
   ]);
 

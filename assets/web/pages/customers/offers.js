@@ -2,14 +2,14 @@
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
+import { placePage } from "../../components/tabbed_pages.js";
 import { fetchAll } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { severalOf } from "../hosts/controls.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
-import { customersTab } from "./customer_frame.js";
 import { portOffersList } from "./port_offers.js";
 
-await loadTexts("offers");
+await Promise.all(["customers", "offers"].map(loadTexts));
 
 const LISTS = {
   plan: "/v1/plans",
@@ -80,17 +80,21 @@ function groupLine(group) {
   );
 }
 
+/** The section with all that a project is offered, or with all offers. */
+export const offerList = (project) =>
+  loadedList({
+    path: `/v1/offers?sort=kind&limit=1000${project ? `&project=${project.id}` : ""}`,
+    tables: ["offer", "project_offer", "project"],
+    title: t("place.offers"),
+    lines: (rows, hasMore) => [...rows.map(offerLine), ...(hasMore ? [line(t("customers.more"), [], [])] : [])],
+    emptyText: t("offer.none"),
+    button: () => changeButton(t("offer-add"), "offer.change", () => addOffers(project ? [project.name] : [])),
+  });
+
 /** The page. */
 export const offersPage = () =>
-  customersTab("offers", () => [
-    loadedList({
-      path: "/v1/offers?sort=kind&limit=1000",
-      tables: ["offer", "project_offer"],
-      title: t("customers.tab.offers"),
-      lines: (rows, hasMore) => [...rows.map(offerLine), ...(hasMore ? [line(t("customers.more"), [], [])] : [])],
-      emptyText: t("offer.none"),
-      button: () => changeButton(t("offer-add"), "offer.change", () => addOffers()),
-    }),
+  placePage("offers", () => [
+    offerList(),
     portOffersList(),
     loadedList({
       path: "/v1/security-groups?sort=name&limit=1000",

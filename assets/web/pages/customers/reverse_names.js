@@ -4,12 +4,13 @@ import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { loadTexts, t } from "../../i18n.js";
+import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
+import { networkSubpage } from "../network/network_tabs.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { customersTab } from "./customer_frame.js";
 import { zoneButton } from "./reverse_zone.js";
 
-await loadTexts("offers");
+await Promise.all(["customers", "offers"].map(loadTexts));
 
 const overrides = () => ({ address: named("rdns-address"), name: named("rdns-name") });
 
@@ -37,15 +38,16 @@ function nameLine(row) {
 }
 
 /** The page. */
-export const reverseNamesPage = () =>
-  customersTab("rdns", () => [
-    loadedList({
-      path: "/v1/reverse-names?sort=name&limit=1000",
-      tables: ["reverse_name", "lease", "lease6"],
-      title: t("customers.tab.rdns"),
-      lines: (rows, hasMore) => [...rows.map(nameLine), ...(hasMore ? [line(t("customers.more"), [], [])] : [])],
-      emptyText: t("rdns.none"),
-      button: () => h("span", { class: "btns" }, zoneButton(), changeButton(t("rdns-set"), "rdns.change", add)),
-      note: t("rdns.note"),
-    }),
-  ]);
+export function reverseNamesPage() {
+  const list = loadedList({
+    path: "/v1/reverse-names?sort=name&limit=1000",
+    tables: ["reverse_name", "lease", "lease6"],
+    title: t("rdns.names"),
+    lines: (rows, hasMore) => [...rows.map(nameLine), ...(hasMore ? [line(t("customers.more"), [], [])] : [])],
+    emptyText: t("rdns.none"),
+    button: () => h("span", { class: "btns" }, zoneButton(), changeButton(t("rdns-set"), "rdns.change", add)),
+    note: t("rdns.note"),
+  });
+  const content = [h("h2", { class: "screen-reader-only" }, t("rdns.names")), list.element];
+  return { ...networkSubpage([t("place.network"), to("network")], t("net.rdns"), content), end: list.end };
+}

@@ -9,6 +9,7 @@ export const networkTabs = (current) =>
     { text: t("place.network"), address: to("network"), count: "networks" },
     { text: t("sg.all"), address: to("network", "groups"), count: "groups" },
     { text: t("history.title"), address: to("network", "history") },
+    { text: t("net.rdns"), address: to("network", "rdns") },
     { text: t("net.hosts"), address: to("network", "hosts") },
   ].map((link) => ({ ...link, isCurrent: link.count === current }));
 

@@ -32,7 +32,6 @@ export const nodesPage = () =>
       open: (node) => go(to("nodes", node.name)),
       address: (node) => to("nodes", node.name),
       create: isAllowed("installation.create") && { text: t("token.join"), short: t("token.join"), address: to("cluster", "install") },
-      secondary: { text: t("balance.title"), short: t("balance.title"), address: to("placement", "balance") },
       empty: () => emptyState(t("empty.nodes"), withDocumentation(t("empty.nodes.say"), "operate/clustering")),
       columns: [
         {

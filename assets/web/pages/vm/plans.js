@@ -4,6 +4,7 @@ import { actionDialog } from "../../components/forms/action_dialog.js";
 import { editDialog } from "../../components/forms/edit_dialog.js";
 import { storedList } from "../../components/lists/stored_list.js";
 import { liveAnswer } from "../../components/live_answer.js";
+import { placePage } from "../../components/tabbed_pages.js";
 import { toast } from "../../components/toast.js";
 import { bytes, number, t } from "../../i18n.js";
 import { mayOpenForm } from "../../permissions.js";
@@ -97,7 +98,6 @@ function planLine(plan, traffic) {
 
 /** The page. */
 export function plansPage() {
-  const title = t("place.plans");
   const create = { text: t("vm-plan.create"), address: to("plans", "new") };
   const traffic = trafficVolumes();
   const list = storedList({
@@ -108,19 +108,7 @@ export function plansPage() {
     create,
   });
   const orders = orderList();
-  return {
-    element: h(
-      "div",
-      { class: "page" },
-      h("div", { class: "head" }, h("h1", { class: "same" }, title)),
-      h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say")), orders.element),
-    ),
-    crumbs: () => [[title, ""]],
-    create: mayOpenForm(create.address) ? create.address : undefined,
-    end() {
-      list.end();
-      orders.end();
-      traffic.end();
-    },
-  };
+  const element = h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say")), orders.element);
+  const end = () => [list, orders, traffic].forEach((part) => part.end());
+  return { ...placePage("plans", () => [{ element, end }]), create: mayOpenForm(create.address) ? create.address : undefined };
 }

@@ -19,7 +19,7 @@ from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, error_f
 # These errors concern the connection or the user: every other request would fail, too.
 _FATAL_CODES = frozenset({"agent-unreachable", "certificate-untrusted", "sign-in-needed", "url-invalid"})
 # For a second word that was meant as something else than a VM: the option that it needs.
-_SECOND_WORDS = {"vm migrate": "--target", "vm snapshot create": "--name"}
+_SECOND_WORDS = {"vm migrate": "--node", "vm snapshot create": "--name"}
 # The commands that the server carries out as one operation for many VMs.
 _BATCH_PATHS = {
     "vm start": "/v1/batches/start",

@@ -17,6 +17,7 @@ class CommandField(TypedDict, total=False):
 
     name: Required[str]  # in the request
     flag: Required[str]  # of the option, without dashes
+    former_flag: str  # its released name, if it was renamed
     help: Required[str]
     type: Required[str]  # str, int, bool, list or json
     item: str  # type of the items of a list

@@ -137,7 +137,9 @@ class ChunkedQuery(Query, frozen=True, kw_only=True):
     holds the complete result.
     """
 
-    after: Annotated[str, field("Continue here: `next` of the previous answer.", max_length=200)] = ""
+    after: Annotated[
+        str, field("Continue here: `next` of the previous answer.", flag="cursor", former_flag="after", max_length=200)
+    ] = ""
 
 
 class StreamedQuery(Query, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@
 not know is stored in ``extra``:
 
 * ``flag``: name of the CLI option if it differs (``memory_mb`` is ``--memory``).
+* ``former_flag``: the name under which the option was released. It keeps working, and the help does not show it.
 * ``unit``: ``MiB`` or ``GiB``. The CLI accepts suffixes, forms show it.
 * ``ref``: the kind of resource that the field names. A name is replaced by its id before the command enters the log.
 * ``secret``: ``hash`` (argon2id) or ``seal`` (encrypt with the cluster key) before the command enters the log.
@@ -36,6 +37,7 @@ def field(
     description: str,
     *,
     flag: str = "",
+    former_flag: str = "",
     unit: str = "",
     resource: str = "",
     secret: str = "",
@@ -55,6 +57,7 @@ def field(
     """
     metadata = {
         "flag": flag,
+        "former_flag": former_flag,
         "unit": unit,
         "ref": resource,
         "secret": secret,

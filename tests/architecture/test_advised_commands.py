@@ -92,9 +92,9 @@ def test_named_commands_and_their_options_exist(pattern: str) -> None:
 @pytest.mark.parametrize(
     ("source", "wrong"),
     [
-        ('f"girginosvm vm migrate {row.name} --to-pool {pool}"', False),
-        ('f"girginosvm vm migrate {row.name} --pool {pool}"', True),
-        ('"""Then `vm migrate\n    --pool` moves it."""', True),
+        ('f"girginosvm vm migrate {row.name} --pool {pool}"', False),
+        ('f"girginosvm vm migrate {row.name} --storage {pool}"', True),
+        ('"""Then `vm migrate\n    --storage` moves it."""', True),
         ('"see girginosvm vm list; then girginosvm vm wander {name}"', True),
         ('"girginosvm vm list shows it, or leave out --live"', False),
     ],

@@ -78,7 +78,7 @@ def _check_lost_quorum_advice(node: Node, center: dict[str, str]) -> None:
     assert preview["may_be_lost"] == [
         "no completed change, if these 2 were the voting nodes until the end: each change was stored on 2 of them"
     ]
-    assert preview["command"] == 'girginosvm cluster recover --without n1 --proof "HOW YOU KNOW IT"'
+    assert preview["command"] == 'girginosvm cluster recover --lost-node n1 --proof "HOW YOU KNOW IT"'
     assert preview["centers"] == [
         f"n1 serves {center['public_url']} again after it has joined again; to use this node instead: girginosvm "
         f"center promote --bind {center['bind']} --public-url {center['public_url']}"

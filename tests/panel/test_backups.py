@@ -150,7 +150,7 @@ def test_disk_is_left_out_of_backups_and_one_disk_is_restored(open_panel: Any, n
         node.finish("POST", f"/v1/vms/{vm}/disks", size_gb=1)
     page = open_panel(f"#/machines/{vm}/disks", "operator")
     page.get_by_role("button", name="Leave out of backups… Disk 2").click()
-    expect(page.locator("dialog pre").first).to_have_text("girginosvm vm disk set files --number 2 --no-backup")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm vm disk set files --disk-number 2 --no-backup")
     submit(page)
     expect(page.get_by_role("button", name="Include in backups… Disk 2")).to_be_visible()
     assert check(page, "backups-excluded-disk") == []

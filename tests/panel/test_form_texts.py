@@ -27,7 +27,7 @@ def test_command_of_shutdown_has_force_if_power_off_is_chosen(open_page: Any) ->
     command = page.locator("dialog[open] pre").first
     expect(command).to_have_text("girginosvm vm stop crm-00037 --graceful")
     page.get_by_label("Power off if it is still running").check()
-    expect(command).to_have_text("girginosvm vm stop crm-00037 --graceful --force --after 60")
+    expect(command).to_have_text("girginosvm vm stop crm-00037 --graceful --force --force-after 60")
 
 
 def test_change_of_own_password_shows_request_and_no_command(open_page: Any) -> None:

@@ -258,7 +258,7 @@ def test_command_line_in_dialog_follows_its_fields(open_page: Any) -> None:
     command_line = page.locator("[role=alertdialog] .equivalent-details pre").first
     expect(command_line).to_have_text("girginosvm vm stop shop-web-00000 --graceful")
     page.locator("[role=alertdialog] [name=force]").check()
-    expect(command_line).to_have_text("girginosvm vm stop shop-web-00000 --graceful --force --after 60")
+    expect(command_line).to_have_text("girginosvm vm stop shop-web-00000 --graceful --force --force-after 60")
 
 
 def test_action_waiting_for_node_is_shown_and_cancelled(open_page: Any, daemon: Any) -> None:

@@ -129,7 +129,7 @@ def test_migration_lists_targets_with_reasons_and_names_the_new_node(page: Page,
     page.get_by_label("Target storage pool").select_option("default")
     page.get_by_label("Bandwidth").fill("50")
     expect(page.locator("dialog pre").first).to_have_text(
-        "girginosvm vm migrate mover --target n3 --to-pool default --bandwidth 50"
+        "girginosvm vm migrate mover --node n3 --pool default --bandwidth 50"
     )
     with page.expect_request("**/migrate") as request:
         submit(page)

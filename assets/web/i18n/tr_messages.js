@@ -296,7 +296,7 @@ export default {
   "advice.comparison.late": "sonraki karşılaştırmayı bekleyin; durum değişmezse: journalctl -u girginosvm-raft -g comparison",
   "advice.comparison.others": "bu düğümlerde: girginosvm doctor",
   "advice.comparison.replace": "girginosvm cluster replace-database",
-  "advice.comparison.decide": "hangi düğümün doğru olduğuna karar verin; diğer düğümlerin her birinde: girginosvm cluster replace-database --source NODE",
+  "advice.comparison.decide": "hangi düğümün doğru olduğuna karar verin; diğer düğümlerin her birinde: girginosvm cluster replace-database --from-node NODE",
   "advice.history": "girginosvm event verify",
   "advice.disk": "df -h {place}; df -i {place}",
   "advice.certificate.file": "ls -l {path}",

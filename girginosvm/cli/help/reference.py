@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from girginosvm.cli.commands import DAEMONS, CliCommand
+from girginosvm.cli.commands import DAEMONS, CliCommand, CommandField
 from girginosvm.cli.help import topics
 from girginosvm.cli.parsing import aliases, command_parser, option_names
 
@@ -47,7 +47,7 @@ def _describe(command: CliCommand) -> Iterator[str]:
     yield f"```text\n{' '.join(['girginosvm', name, *command_parser.required_arguments(command), '[OPTIONS]'])}\n```"
     yield _escape(f"{command['summary']}. {command['doc']}".strip())
     if own := [*groups["arguments"], *groups["options"]]:
-        yield _table(own)
+        yield _table(own, command["fields"])
     if common := groups.get("request options"):
         yield f"It also accepts {', '.join(f'`{action.option_strings[0]}`' for action in common)}."
     if other_names := aliases.other_names(command["name"]):
@@ -65,19 +65,19 @@ def _option_groups(command: CliCommand) -> dict[str, list[argparse.Action]]:
     }
 
 
-def _table(actions: Sequence[argparse.Action]) -> str:
-    rows = [(_spelling(action), _escape(_meaning(action))) for action in actions]
+def _table(actions: Sequence[argparse.Action], fields: Sequence[CommandField] = ()) -> str:
+    others = {field["name"]: option_names.other_flags(field) for field in fields}
+    rows = [(_spelling(action, others.get(action.dest, ())), _escape(_meaning(action))) for action in actions]
     lines = ("| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in rows)
     return "\n".join(["| argument | meaning |", "| --- | --- |", *lines])
 
 
-def _spelling(action: argparse.Action) -> str:
+def _spelling(action: argparse.Action, others: Sequence[str]) -> str:
     """Return the flags of an option with its value or its choices, and their aliases."""
     choices = ", ".join(f"`{choice}`" for choice in action.choices or () if choice != "")
     if not action.option_strings:
         return f"`{action.metavar}`" + (f": {choices}" if choices else "")
     value = f" {action.metavar}" if action.metavar and action.nargs != 0 else ""
-    others = option_names.OPTIONS.get(action.option_strings[0][2:], ())
     flags = ", ".join(f"`{flag}{value}`" for flag in action.option_strings)
     flags += f" (also {', '.join(f'`--{other}`' for other in others)})" if others else ""
     return flags + (f": {choices}" if choices and not value else "")

@@ -10,7 +10,7 @@ from typing import Any
 
 from girginosvm.cli.commands import CliCommand, CommandField, Invocation
 from girginosvm.cli.errors import usage_error
-from girginosvm.cli.parsing import secret_input
+from girginosvm.cli.parsing import option_names, secret_input
 from girginosvm.cli.parsing.command_parser import (
     REMOVED_IF_EMPTY,
     accepts_several,
@@ -41,6 +41,7 @@ def parse(
     options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
     unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
     values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}
+    _move_to_shadowed_option(command, values, has_positional=bool(other_words or after_dashes))
     names, unused_words = _assign_positionals(command, [*other_words, *after_dashes], values, parser.prog)
     if unknown_word := unknown_option or next(iter(unused_words), ""):
         from girginosvm.cli.parsing.suggestions import unknown_argument  # for mistakes only
@@ -65,6 +66,13 @@ def parse(
         if is_secret(field):
             _read_secret(field, values, options)
     return Invocation(command, values, options, names)
+
+
+def _move_to_shadowed_option(command: CliCommand, values: dict[str, Any], *, has_positional: bool) -> None:
+    """Read ``--node`` in `node recover h3 --node h1` as the option. Without `h3`, it is the positional argument."""
+    option, positional = option_names.shadowed_option(command), next(iter(command["positionals"]), "")
+    if option and has_positional and positional in values and option["name"] not in values:
+        values[option["name"]] = values.pop(positional)
 
 
 def _list_items(command: CliCommand, field: CommandField, given: list[Any], prog: str) -> list[Any]:

@@ -28,7 +28,7 @@ _MAY_BE_EMPTY: Final = frozenset(
 )
 # An empty value lets the cluster choose the place of something new, or keeps the present one.
 _MAY_BE_CHOSEN: Final = frozenset(
-    {("vm create", "node"), ("ha prepare", "target"), ("vm disk add", "pool"), ("vm migrate", "to-pool")}
+    {("vm create", "node"), ("ha prepare", "node"), ("vm disk add", "pool"), ("vm migrate", "pool")}
     | {("vm create", "mac"), ("vm nic add", "mac"), ("vm create", "location")}
 )
 # Required options whose empty value removes the setting.
@@ -320,7 +320,7 @@ def _add_option(
         settings["action"] = JoinWithCommas
     elif field["type"] != "bool" and may_be_empty(command, field):
         settings["action"] = StoreOnce
-    other_flags = [f"--{flag}" for flag in option_names.OPTIONS.get(field["flag"], ())]
+    other_flags = [f"--{flag}" for flag in option_names.other_flags(field)]
     if field.get("required") and not is_secret(field):
         if other_flags:  # one of its names is enough
             group = group.add_mutually_exclusive_group(required=not only_options)
@@ -328,7 +328,8 @@ def _add_option(
             settings["required"] = not only_options
     if is_secret(field):
         settings["help"] += " Other users can read command lines."
-    group.add_argument(f"--{field['flag']}", dest=field["name"], **settings)
+    if not (only_options and field is option_names.shadowed_option(command)):
+        group.add_argument(f"--{field['flag']}", dest=field["name"], **settings)
     for flag in other_flags:
         group.add_argument(flag, dest=field["name"], **{**settings, "help": argparse.SUPPRESS})
     if flags := secret_file_flags(field):

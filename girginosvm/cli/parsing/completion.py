@@ -29,6 +29,7 @@ from girginosvm.cli.parsing.command_parser import (
     split_global_options,
     writes_file,
 )
+from girginosvm.cli.parsing.option_names import other_flags
 
 _COMMANDS: Final = (*COMMANDS, *LOCAL_COMMANDS)
 _TIMEOUT_S: Final = 1.0
@@ -147,7 +148,7 @@ def _values(
     command: CliCommand, previous: list[str], arguments: list[str], names: Callable[[str], list[str]]
 ) -> list[tuple[str, str]]:
     """Return the values of the option before the current word, or else of the next positional argument."""
-    flags = {f"--{field['flag']}": field for field in command["fields"]}
+    flags = {f"--{flag}": field for field in command["fields"] for flag in (field["flag"], *other_flags(field))}
     by_name = {field["name"]: field for field in command["fields"]}
     field = flags.get(previous[-1]) if previous else None
     if previous[-3::2] == ["--network", "="]:  # bash makes three words of OLD=NEW
@@ -165,7 +166,7 @@ def _values(
         field = by_name[command["positionals"][position]]
     if field["name"] in host_names.FIELDS and not field.get("ref"):
         return [(name, "") for name in names(field["name"])]
-    if (command["name"], field["flag"]) == ("vm backup restore", "network"):
+    if (command["name"], field["flag"]) == ("vm backup restore", "map-network"):
         backup = next(iter(_positionals(arguments, flags)), "")
         return [(f"{old}={new}", "") for old in names(f"networks of {backup}") for new in names("network")]
     if field.get("ref") == "vm-backup":

@@ -40,7 +40,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
             f"an export cannot be a {suffix} file", "export it as qcow2; qemu-img convert makes the others"
         )
     if suffix in ("ova", "qcow2") and invocation.values.setdefault("type", suffix) != suffix:
-        raise usage_error(f"--type {invocation.values['type']} does not fit the name {target}", "leave out --type")
+        raise usage_error(f"--kind {invocation.values['type']} does not fit the name {target}", "leave out --kind")
     with _output(target, console) as file:
         export = _make_export(invocation, client, console)
         try:

@@ -67,7 +67,7 @@ class DescribedVm(SourceVm, frozen=True, kw_only=True):
     disk_storages: tuple[str, ...] = ()
 
     def with_mapped_nics(self, pairs: Sequence[str]) -> DescribedVm:
-        """Let ``--map`` name an interface in place of its network, as release 0.3.0 required for NSX."""
+        """Let ``--map-network`` name an interface in place of its network, as release 0.3.0 required for NSX."""
         mapped, nics = {pair.rpartition("=")[0].strip().casefold() for pair in pairs}, list(self.nics)
         for number, name in enumerate(self.nic_names):
             if name in mapped and all(nic.network.casefold() != name for nic in self.nics):

@@ -117,7 +117,9 @@ class RecoveryService:
         report = await self._report(facts, lost, verdict)
         if not request.without:
             raise SafetyCheckFailed(
-                "without-missing", phrase("name the nodes that are lost for good: --without NODE"), hint=report.command
+                "without-missing",
+                phrase("name the nodes that are lost for good: --lost-node NODE"),
+                hint=report.command,
             )
         if isinstance(verdict, recovery.RecoveryRejected):
             raise SafetyCheckFailed(verdict.code, verdict.reason, hint=verdict.hint)
@@ -198,7 +200,7 @@ class RecoveryService:
         addresses = await self._membership.addresses()
         view, names = facts.view, facts.names
         lost_names = _names_of(lost, names)
-        options = " ".join(f"--without {shlex.quote(name)}" for name in lost_names)
+        options = " ".join(f"--lost-node {shlex.quote(name)}" for name in lost_names)
         report = Recovery(
             node=addresses.name,
             cluster=addresses.cluster,

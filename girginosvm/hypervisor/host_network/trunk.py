@@ -29,7 +29,7 @@ class Trunk(NamedTuple):
         vlan, device = network.vlan, own.device
         if own.bridge:
             return f"the host itself uses VLAN {vlan}, as {device}; create the network with --bridge {own.bridge}"
-        command = f"girginosvm node interface set {network.bridge} --bridge {device} --all"
+        command = f"girginosvm node interface set {network.bridge} --bridge-port {device} --all"
         return (
             f"the host itself uses VLAN {vlan}, as {device}; to share it with VMs, put it into their bridge: {command}"
         )

@@ -135,7 +135,7 @@ def _check_lost_members(
     """None of the lost members may respond, and every voter must be either lost or connected."""
     if view.member in lost_members:
         return RecoveryRejected(
-            "recover-itself", "--without cannot name this node: it is the one that continues the cluster"
+            "recover-itself", "--lost-node cannot name this node: it is the one that continues the cluster"
         )
     if responsive_members:
         return RecoveryRejected(
@@ -149,7 +149,7 @@ def _check_lost_members(
             "recover-unaccounted",
             f"the state of the voting node {_format_names(unaccounted, names)} is unknown: it is unreachable, and may "
             "still run",
-            "find out its state; if it is lost for good, name it with --without, too",
+            "find out its state; if it is lost for good, name it with --lost-node, too",
         )
     return None
 

@@ -100,7 +100,7 @@ def test_no_vm_moves_when_one_of_the_names_is_no_vm(agent: Any, run_cli: Callabl
     agent.on("GET", "/v1/vms/node2", MISSING)
     result = run_cli("vm migrate a node2")
     assert result.code == 4
-    assert "no VM was changed; did you mean: girginosvm vm migrate VM --target node2" in result.stderr
+    assert "no VM was changed; did you mean: girginosvm vm migrate VM --node node2" in result.stderr
     assert {request.method for request in agent.requests} == {"GET"}
 
 

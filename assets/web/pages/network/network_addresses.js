@@ -19,7 +19,7 @@ const changeButton = (...parts) => writeButton(smallButton(...parts), "network.c
 function reserve(net) {
   function request(fields) {
     const [address, note] = [fields.get("address").trim(), fields.get("note")];
-    const line = `girginosvm ipam reserve ${net.name} ${quote(address)}${note && ` --note ${quote(note)}`}`;
+    const line = `girginosvm ipam reserve ${net.name} ${quote(address)}${note && ` --notes ${quote(note)}`}`;
     return { method: "POST", path: pathOf(net, "reserve"), body: { address, note }, line };
   }
   const input = textInput("address");

@@ -81,7 +81,7 @@ export function shutDown(vm) {
   confirmAction(vm, "stop", (form) => sendAction(vm, "stop", requestBody(form), "said.stop"), {
     fields: tick,
     verb: "stop",
-    flags: (form) => (form.has("force") ? " --graceful --force --after 60" : " --graceful"),
+    flags: (form) => (form.has("force") ? " --graceful --force --force-after 60" : " --graceful"),
     requestBody,
   });
 }
@@ -126,7 +126,7 @@ export function targetChoice(vm, { except = "", offersAny = true } = {}) {
       h("span", {}, t("migrate.target")),
       h("span", { class: "select" }, choice, icon("down")),
     ),
-    flags: (form) => (form.get("target") ? ` --target ${form.get("target")}` : ""),
+    flags: (form) => (form.get("target") ? ` --node ${form.get("target")}` : ""),
     requestBody: (form) => (form.get("target") ? { target: form.get("target") } : {}),
   };
 }

@@ -21,7 +21,10 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
 
     idempotent = True
 
-    map: Annotated[_Lines | None, field("GROUP=ROLE; repeat it for each group. The highest role counts.")] = None
+    map: Annotated[
+        _Lines | None,
+        field("GROUP=ROLE; repeat it for each group. The highest role counts.", flag="map-group", former_flag="map"),
+    ] = None
     server: Annotated[
         _Line | None,
         field("oidc: the issuer, https://...; ldap: ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS."),
@@ -55,7 +58,12 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
     ] = None
     domains: Annotated[
         _Lines | None,
-        field("ldap: users may also sign in as DOMAIN\\NAME, or by a mail address, in these domains.", separated=True),
+        field(
+            "ldap: users may also sign in as DOMAIN\\NAME, or by a mail address, in these domains.",
+            flag="login-domain",
+            former_flag="domains",
+            separated=True,
+        ),
     ] = None
     primary_group: Annotated[
         bool | None, field("ldap: the group in a user's primaryGroupID or gidNumber counts, too.")
@@ -72,9 +80,9 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
     positionals=("name",),
     examples=(
         "girginosvm auth provider add sso --kind oidc --server https://id.example.com/realms/staff "
-        "--client-id girginosvm --client-secret-file secret.txt --map vm-admins=admin --map support=viewer",
+        "--client-id girginosvm --client-secret-file secret.txt --map-group vm-admins=admin --map-group support=viewer",
         "girginosvm auth provider add corp --kind ldap --server ldaps://dc1.example.com --base-dn dc=example,dc=com "
-        "--bind-dn search@example.com --bind-password-file password.txt --map vm-admins=admin",
+        "--bind-dn search@example.com --bind-password-file password.txt --map-group vm-admins=admin",
     ),
 )
 class AddIdentityProvider(ProviderFields, frozen=True, kw_only=True):
@@ -91,11 +99,11 @@ class AddIdentityProvider(ProviderFields, frozen=True, kw_only=True):
     permission="provider.change",
     summary="Change an identity provider",
     response=responses.IdentityProvider,
-    examples=("girginosvm auth provider set corp --map vm-admins=admin --map vm-operators=operator",),
+    examples=("girginosvm auth provider set corp --map-group vm-admins=admin --map-group vm-operators=operator",),
 )
 class SetIdentityProvider(ProviderFields, frozen=True, kw_only=True):
-    """What you leave out stays, and an empty value restores the default. `--map` replaces all entries. A change that
-    can affect roles ends the sessions of the provider's users."""
+    """What you leave out stays, and an empty value restores the default. `--map-group` replaces all entries. A change
+    that can affect roles ends the sessions of the provider's users."""
 
     provider: ProviderRef
 

@@ -102,7 +102,7 @@ def _cancel_new_copy(tx: Tx, vm: str) -> bool:
 
 def _hint(row: Operation) -> Message:
     if row.subject_id.endswith(" copy"):
-        command = f"girginosvm ha prepare {row.subject_name} --target NODE"
+        command = f"girginosvm ha prepare {row.subject_name} --node NODE"
         return phrase("another request ends it: {command}", command=command)
     if row.resource != "batch" and row.kind in _OTHER_COMMANDS:
         return phrase(

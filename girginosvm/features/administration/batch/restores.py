@@ -112,7 +112,7 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
     if deleted := [each.vm.name for each in plan.vms if each.action == "deleted"]:
         why = phrase("all that are absent were deleted or are left out, such as {name}", name=deleted[0])
         detail = phrase("there is no VM to restore: {reason}", reason=why)
-        hint = phrase("if a VM was deleted by mistake, add --with-deleted --only NAME")
+        hint = phrase("if a VM was deleted by mistake, add --with-deleted --vm NAME")
         raise NotFound("vm-backup-missing", detail, hint=hint)
     raise absent_vms.nothing_to_restore(db, order.destination)
 
@@ -130,9 +130,9 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
     preview_path="/v1/batches/restore/preview",
     examples=(
         "girginosvm vm backup restore-all --dry-run",
-        "girginosvm vm backup restore-all --pool fast=default --network public=lan",
+        "girginosvm vm backup restore-all --map-pool fast=default --map-network public=lan",
         "girginosvm vm backup restore-all --destination s3-prod --start",
-        "girginosvm vm backup restore-all --destination s3-prod --with-deleted --only web01",
+        "girginosvm vm backup restore-all --destination s3-prod --with-deleted --vm web01",
     ),
 )
 class RestoreVms(Command, frozen=True, kw_only=True):

@@ -222,7 +222,7 @@ def _join_names(members: tuple[responses.LostMember, ...]) -> str:
     status=200,
     examples=(
         "girginosvm cluster recover",
-        "girginosvm cluster recover --without n2 --proof ticket-4711:n2-disk-destroyed",
+        "girginosvm cluster recover --lost-node n2 --proof ticket-4711:n2-disk-destroyed",
     ),
 )
 class RecoverCluster(AgentRequest, frozen=True, kw_only=True):
@@ -234,7 +234,10 @@ class RecoverCluster(AgentRequest, frozen=True, kw_only=True):
     other_statuses = ((202, "The recovery has begun."),)
 
     without: Annotated[
-        tuple[NameOrId, ...], field("A node that is lost for good.", resource="member", max_length=300)
+        tuple[NameOrId, ...],
+        field(
+            "A node that is lost for good.", flag="lost-node", former_flag="without", resource="member", max_length=300
+        ),
     ] = ()
     proof: Annotated[
         str,

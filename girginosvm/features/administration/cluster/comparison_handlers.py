@@ -50,14 +50,16 @@ def choose_source(node: str, wanted: str | None, verdicts: Mapping[str, Verdict]
     if wanted == node:
         raise SafetyCheckFailed(
             "database-source-unknown",
-            phrase("--source names this node itself"),
+            phrase("--from-node names this node itself"),
             hint=phrase("run the command on the node whose database is wrong, and name another one"),
         )
     if wanted is None and (own is None or own.state != "odd"):
         raise SafetyCheckFailed(
             "database-source-unknown",
             phrase("no comparison has shown that the database of this node differs from that of a majority"),
-            hint=phrase("see girginosvm doctor; to replace it anyway, name the node with the right one: --source NODE"),
+            hint=phrase(
+                "see girginosvm doctor; to replace it anyway, name the node with the right one: --from-node NODE"
+            ),
         )
     suitable = {wanted} if wanted else {member for member, verdict in verdicts.items() if verdict.state == "equal"}
     source = next((member for member in connected if member in suitable), None)

@@ -25,7 +25,7 @@ class ReplacedDatabase(msgspec.Struct, frozen=True, kw_only=True):
     summary="Replace the database of this node by a copy from another node",
     response=ReplacedDatabase,
     status=200,
-    examples=("girginosvm cluster replace-database", "girginosvm cluster replace-database --source h2"),
+    examples=("girginosvm cluster replace-database", "girginosvm cluster replace-database --from-node h2"),
 )
 class ReplaceDatabase(AgentRequest, frozen=True, kw_only=True):
     """Run this as root on the node that the alert `database-differs` names. Its present database is kept in the
@@ -33,5 +33,10 @@ class ReplaceDatabase(AgentRequest, frozen=True, kw_only=True):
 
     source: Annotated[
         NameOrId | None,
-        field("The node to copy from. Default: one of the majority in the last comparison.", resource="member"),
+        field(
+            "The node to copy from. Default: one of the majority in the last comparison.",
+            flag="from-node",
+            former_flag="source",
+            resource="member",
+        ),
     ] = None

@@ -24,7 +24,7 @@ EndB = Annotated[str, field("The other end. Between two power strips: the one th
 
 PlaceName = Annotated[str, field("Name; its case does not matter in commands.", min_length=1, max_length=MAX_NAME)]
 SiteName = Annotated[str, field("Name of the site; it is added if it is new.", min_length=1, max_length=MAX_NAME)]
-Address = Annotated[str, field("Postal address.", max_length=MAX_TEXT)]
+Address = Annotated[str, field("Postal address.", flag="postal-address", former_flag="address", max_length=MAX_TEXT)]
 Description = Annotated[str, field("Description.", max_length=MAX_TEXT)]
 Room = Annotated[str, field("Room in which the rack stands.", max_length=MAX_NAME)]
 RackRow = Annotated[str, field("Row in which the rack stands.", max_length=MAX_NAME)]

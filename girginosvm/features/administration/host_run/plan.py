@@ -275,7 +275,7 @@ def unmovable_obstacle(run: Run, turn: Turn, facts: Facts) -> Message | None:
     if run.leaves_vms or not turn.restarts or not (names := facts.guests_of(turn).unmovable):
         return None
     return phrase(
-        "these VMs cannot leave {node}: {names}; girginosvm node evacuation {node} --preview says why",
+        "these VMs cannot leave {node}: {names}; girginosvm node evacuation {node} --dry-run says why",
         node=turn.name,
         names=_names(names),
     )

@@ -39,7 +39,7 @@ def read_request(reader: Reader, request: Request) -> tuple[dict[str, str], Chan
     if request.bridge and (request.bond or request.mode):
         raise _invalid("bridge", phrase("a device is a bond or a bridge; set the bond first, and then the bridge"))
     if not (request.bond or request.bridge or request.mode or request.mtu or request.replication_address):
-        raise _invalid("bond", phrase("give --bond, --mode, --bridge, --mtu or --replication-address"))
+        raise _invalid("bond", phrase("give --bond, --mode, --bridge-port, --mtu or --replication-address"))
     addresses = _addresses(request.replication_address, list(chosen))
     _require_unused(reader, addresses, names)
     return chosen, ChangeOptions(

@@ -37,7 +37,7 @@ KeepVms = Annotated[
     status=202,
     examples=(
         "girginosvm node interface set bond0 --bond eno1,eno2 --mode 802.3ad --all",
-        "girginosvm node interface set br0 --bridge bond0 --node h2 --dry-run",
+        "girginosvm node interface set br0 --bridge-port bond0 --node h2 --dry-run",
         "girginosvm node interface set ens1f0 --mtu 9000 --replication-address 10.20.0.11/24 --all",
     ),
 )
@@ -57,7 +57,15 @@ class SetHostInterface(AgentRequest, frozen=True, kw_only=True):
         Literal["active-backup", "802.3ad"] | None,
         field("Mode of the bond; a new one gets active-backup. 802.3ad is LACP, which the switch must have too."),
     ] = None
-    bridge: Annotated[str, field("Make it a bridge whose port is this card, bond or VLAN.", max_length=15)] = ""
+    bridge: Annotated[
+        str,
+        field(
+            "Make it a bridge whose port is this card, bond or VLAN.",
+            flag="bridge-port",
+            former_flag="bridge",
+            max_length=15,
+        ),
+    ] = ""
     mtu: Annotated[
         Annotated[int, msgspec.Meta(ge=1280, le=9216)] | None,
         field("MTU in bytes, also for the cards, bond and bridge that it is joined with."),

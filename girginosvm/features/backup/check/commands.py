@@ -16,28 +16,33 @@ from girginosvm.state.tx import Tx
     "POST /v1/vm-backups/{backup}/verify",
     cli="vm backup verify",
     permission="vmbackup.verify",
-    summary="Read all data of a backup; --boot restores and boots it",
+    summary="Read all data of a backup; --boot-test restores and boots it",
     audit="verify backup {backup}",
     response=BackupStarted,
     status=202,
     levels=(3,),
-    examples=("girginosvm vm backup verify 7c9e6679", "girginosvm vm backup verify 7c9e6679 --boot"),
+    examples=("girginosvm vm backup verify 7c9e6679", "girginosvm vm backup verify 7c9e6679 --boot-test"),
 )
 class VerifyVmBackup(Command, frozen=True, kw_only=True):
     """The backups of a VM at a destination share their data, so all of them are verified. Damaged ones are marked in
     `vm backup list`, and their repository is repaired so that the next backup is complete. The operation fails if this
-    backup is damaged. With `--boot`, this backup is instead restored to a temporary VM without network, which is
+    backup is damaged. With `--boot-test`, this backup is instead restored to a temporary VM without network, which is
     started and deleted again; `vm backup show` has the result."""
 
     backup: BackupRef
-    boot: Annotated[bool, field("Run a restore test: wait until the restored guest's agent answers.")] = False
+    boot: Annotated[
+        bool,
+        field(
+            "Run a restore test: wait until the restored guest's agent answers.", flag="boot-test", former_flag="boot"
+        ),
+    ] = False
     boot_timeout_s: Annotated[
         int, field("Time that the guest has for that; 0: 600.", ge=0, le=3600, flag="boot-timeout", unit="seconds")
     ] = 0
 
     def validate(self) -> None:
         if self.boot_timeout_s and not self.boot:
-            detail = phrase("--boot-timeout has no effect without --boot")
+            detail = phrase("--boot-timeout has no effect without --boot-test")
             raise Invalid("body-invalid", detail, errors=(field_error("/boot_timeout_s", detail),))
 
     def apply(self, tx: Tx) -> BackupStarted:

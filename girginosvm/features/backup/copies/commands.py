@@ -52,7 +52,7 @@ def require_second_place(db: Database, source: str, target: str, pointer: str) -
     response=CopyStarted,
     status=202,
     levels=(4,),
-    examples=("girginosvm backup copy nas --to s3-prod", "girginosvm backup copy nas --to usb --vm web01"),
+    examples=("girginosvm backup copy nas --copy-to s3-prod", "girginosvm backup copy nas --copy-to usb --vm web01"),
 )
 class CopyBackups(Command, frozen=True, kw_only=True):
     """The second destination gets each intact backup of a VM and each archive of the center that it lacks. The node
@@ -60,7 +60,17 @@ class CopyBackups(Command, frozen=True, kw_only=True):
     same command continues."""
 
     destination: DestinationRef
-    to: Annotated[str, field("The second destination.", resource="destination", min_length=1, max_length=63)]
+    to: Annotated[
+        str,
+        field(
+            "The second destination.",
+            flag="copy-to",
+            former_flag="to",
+            resource="destination",
+            min_length=1,
+            max_length=63,
+        ),
+    ]
     vm: Annotated[
         str, field("Copy only the backups of this VM, also of a deleted one.", resource="vm", max_length=127)
     ] = ""

@@ -65,13 +65,18 @@ class UndeleteBackup(Command, frozen=True, kw_only=True):
     audit="change the rules for the deletion of backups",
     response=BackupDeletionRules,
     levels=(4,),
-    examples=("girginosvm backup deletion set --keep 7d --admin-only",),
+    examples=("girginosvm backup deletion set --keep-for 7d --admin-only",),
 )
 class SetDeletionRules(Command, frozen=True, kw_only=True):
     """A longer time applies at once. A shorter one applies only after a wait as long as the old time, so that
     no token can destroy backups sooner. Backups that are deleted already keep their time."""
 
-    keep: Annotated[str, field("How long deleted backups are kept: 1h to 365d, or off.", max_length=40)] = ""
+    keep: Annotated[
+        str,
+        field(
+            "How long deleted backups are kept: 1h to 365d, or off.", flag="keep-for", former_flag="keep", max_length=40
+        ),
+    ] = ""
     admin_only: Annotated[
         bool | None, field("Only administrators may end a protection, or delete the backups of policies.")
     ] = None

@@ -63,7 +63,7 @@ class BackupDeletionRules(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def as_text(keep_ms: int) -> str:
-    """Return a time as `backup deletion set --keep` takes it."""
+    """Return a time as `backup deletion set --keep-for` takes it."""
     return format_duration(keep_ms // 1000) or "off"
 
 

@@ -16,10 +16,25 @@ from girginosvm.state.tx import Tx
 
 Backup = Annotated[
     str,
-    field("ID of the backup, or its first characters; empty: the newest usable.", resource="vm-backup", max_length=63),
+    field(
+        "ID of the backup, or its first characters; empty: the newest usable.",
+        flag="from-backup",
+        former_flag="backup",
+        resource="vm-backup",
+        max_length=63,
+    ),
 ]
 FailedNode = Annotated[str, field("The node whose host is down.", resource="node", min_length=1, max_length=253)]
-Target = Annotated[str, field("Node to restore on; empty: the cluster chooses one.", resource="node", max_length=253)]
+Target = Annotated[
+    str,
+    field(
+        "Node to restore on; empty: the cluster chooses one.",
+        flag="node",
+        former_flag="target",
+        resource="node",
+        max_length=253,
+    ),
+]
 Live = Annotated[bool, field("Start at once where that is possible, and read from the backup until all data is there.")]
 Avoided = Annotated[
     tuple[Annotated[str, msgspec.Meta(min_length=1, max_length=63)], ...],
@@ -43,7 +58,10 @@ Avoided = Annotated[
     levels=(4,),
     destructive=True,
     preview_path="/v1/vms/{vm}/recover",
-    examples=("girginosvm vm recover web01 --dry-run", "girginosvm vm recover web01 --backup 5d0c9a1e --node node2"),
+    examples=(
+        "girginosvm vm recover web01 --dry-run",
+        "girginosvm vm recover web01 --from-backup 5d0c9a1e --node node2",
+    ),
 )
 class RecoverVm(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF. Otherwise the VM and its addresses are on two hosts. A VM with another

@@ -126,5 +126,5 @@ def _add_way_out(problem: Problem) -> None:
         problem.set_hint(phrase("choose another storage pool with --pool"))
     elif problem.code == "network-unavailable":
         problem.set_hint(
-            phrase("give a node that network, or restore a copy: girginosvm vm backup restore --name --network")
+            phrase("give a node that network, or restore a copy: girginosvm vm backup restore --name --map-network")
         )

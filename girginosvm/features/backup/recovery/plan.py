@@ -168,7 +168,7 @@ def plan_recovery(
                 "VM {name} has disks on its failed host, and shared ones that are newer than any backup", name=vm.name
             ),
             hint=phrase(
-                "repair its host; or name a backup for all disks with --backup, which retains the present ones"
+                "repair its host; or name a backup for all disks with --from-backup, which retains the present ones"
             ),
         )
     return _plan_restoration(db, vm, disks, request, earlier or Bookings())
@@ -186,7 +186,7 @@ def _plan_promotion(db: Reader | Tx, vm: Vm, other: str, request: RecoveryReques
     where = nodes.node_name(db, other)
     if request.backup or request.pool or request.node not in ("", other):
         detail = phrase("VM {name} starts from its copy on {node}, and from nothing else", name=vm.name, node=where)
-        raise Conflict("replica-elsewhere", detail, hint=phrase("leave out --backup, --node and --pool"))
+        raise Conflict("replica-elsewhere", detail, hint=phrase("leave out --from-backup, --node and --pool"))
     if is_down(db, other):
         raise Conflict(
             "node-unheard",
@@ -221,7 +221,7 @@ def _plan_promotion(db: Reader | Tx, vm: Vm, other: str, request: RecoveryReques
 def _plan_takeover(db: Reader | Tx, vm: Vm, request: RecoveryRequest, earlier: Bookings) -> Takeover:
     if request.backup or request.pool:
         detail = phrase("VM {name} starts from its disks in shared pools, which have all its writes", name=vm.name)
-        raise Conflict("disk-unsupported", detail, hint=phrase("leave out --backup and --pool"))
+        raise Conflict("disk-unsupported", detail, hint=phrase("leave out --from-backup and --pool"))
     node = choose_node(db, vm, request.node, earlier.memory, earlier.nodes)
     earlier.nodes[vm.id] = node
     earlier.memory[node] += vm.memory_bytes

@@ -38,7 +38,7 @@ async def show(context: NodeContext, request: ShowRestoreTestScreenshot, actor: 
     missing = NotFound(
         "screenshot-missing",
         phrase("there is no screenshot of backup {backup}", backup=request.backup),
-        hint=f"girginosvm vm backup verify {request.backup} --boot",
+        hint=f"girginosvm vm backup verify {request.backup} --boot-test",
     )
     if test is None or not await context.read(lambda reader: find_node(reader, test.node)):
         raise missing

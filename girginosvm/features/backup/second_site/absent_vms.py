@@ -28,16 +28,26 @@ from girginosvm.state.versions import since
 
 _Pairs = Annotated[tuple[Annotated[str, msgspec.Meta(max_length=127)], ...], msgspec.Meta(max_length=500)]
 Networks = Annotated[
-    _Pairs | None, field("OLD=NEW: put the interfaces of network OLD into network NEW.", flag="network", separated=True)
+    _Pairs | None,
+    field(
+        "OLD=NEW: put the interfaces of network OLD into network NEW.",
+        flag="map-network",
+        former_flag="network",
+        separated=True,
+    ),
 ]
 Pools = Annotated[
-    _Pairs | None, field("OLD=NEW: put the disks of pool OLD into pool NEW.", flag="pool", separated=True)
+    _Pairs | None,
+    field("OLD=NEW: put the disks of pool OLD into pool NEW.", flag="map-pool", former_flag="pool", separated=True),
 ]
 LeftOut = Annotated[
-    _Pairs | None, field("VMs that are not wanted, by name, project/name or ID.", flag="leave-out", separated=True)
+    _Pairs | None,
+    field(
+        "VMs that are not wanted, by name, project/name or ID.", flag="exclude", former_flag="leave-out", separated=True
+    ),
 ]
 ONLY_HELP: Final = "Take only these VMs, by name, project/name or ID."
-Only = Annotated[_Pairs | None, field(ONLY_HELP, separated=True, since=2)]
+Only = Annotated[_Pairs | None, field(ONLY_HELP, flag="vm", former_flag="only", separated=True, since=2)]
 WITH_DELETED_HELP: Final = "Also restore deleted VMs. They get no name and no address that a living VM has."
 OTHER_LINES_HELP: Final = (
     "If a rehearsal or another restored cluster has a newer backup of a VM: refuse, skip or use that."

@@ -54,8 +54,8 @@ def _parse_ms(pointer: str, text: str) -> int:
     response=dict[str, str],
     levels=(4, 5),
     examples=(
-        "girginosvm backup site set s3-prod --network public=dr-public --pool fast=default",
-        "girginosvm backup site set s3-prod --max-age 8h --leave-out build01",
+        "girginosvm backup site set s3-prod --map-network public=dr-public --map-pool fast=default",
+        "girginosvm backup site set s3-prod --max-age 8h --exclude build01",
     ),
 )
 class SetSecondSite(Command, frozen=True, kw_only=True):

@@ -112,10 +112,10 @@ def _warnings(reader: Reader, site: Site) -> Iterator[str]:
     if problem := site_problem(reader, site):
         yield problem.text
     if unknown := unknown_names(reader, site.destination, site.settings.left_out):
-        yield f"--leave-out names VMs that have no backup: {', '.join(unknown)}"
+        yield f"--exclude names VMs that have no backup: {', '.join(unknown)}"
     vms = by_name(reader, site.destination) if site.settings.left_out else {}
     if shared := [name for name in site.settings.left_out if len(vms.get(name, ())) > 1]:
-        yield f"--leave-out has names of several VMs, and hides them all; use IDs for: {', '.join(shared)}"
+        yield f"--exclude has names of several VMs, and hides them all; use IDs for: {', '.join(shared)}"
 
 
 def site_vms(reader: Reader, site: Site, now_ms: int) -> Iterator[SiteVm]:

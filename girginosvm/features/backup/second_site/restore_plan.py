@@ -140,11 +140,11 @@ class _Planner:
             return None
         if named:
             time = rfc3339(named[0].vm.deleted_at_ms)
-            detail = phrase("--only names VM {name}, which was deleted at {time}", name=text, time=time)
+            detail = phrase("--vm names VM {name}, which was deleted at {time}", name=text, time=time)
             return NotFound("vm-backup-missing", detail, hint=phrase("to restore deleted VMs, add --with-deleted"))
         if self._db.one("SELECT 1 FROM vm WHERE ? IN (id, name, lower(project) || '/' || name)", (text,)):
             return None
-        detail = phrase("--only names VM {name}, which is not among the VMs that this command restores", name=text)
+        detail = phrase("--vm names VM {name}, which is not among the VMs that this command restores", name=text)
         return NotFound("vm-backup-missing", detail, hint=f"girginosvm vm backup list {text}")
 
     def _is_named(self, vm: KnownVm) -> bool:
@@ -288,7 +288,7 @@ def _why_skipped(vm: KnownVm, reason: Action) -> Message:
         return phrase("it exists here and stays off, and its cluster has no newer intact backup")
     if reason == "present":
         return phrase("it exists here, and its cluster has no newer intact backup")
-    return phrase("--leave-out names it")
+    return phrase("--exclude names it")
 
 
 def _exists(here: Vm, claim: Claim | None, *, is_meant: bool) -> Conflict:
@@ -298,10 +298,10 @@ def _exists(here: Vm, claim: Claim | None, *, is_meant: bool) -> Conflict:
         detail = phrase("the outdated VM {name} of this cluster has {what}", name=here.name, what=claim.what)
     hint = phrase(
         "if a drill has left VM {name}, delete it, or add --replace, which retains its disks; if it is in production "
-        "here, add --leave-out {vm}",
+        "here, add --exclude {vm}",
         name=here.name,
         vm=here.id,
     )
     if not is_meant:
-        hint = phrase("--leave-out or --only keeps VM {name} as it is; delete or change it", name=here.name)
+        hint = phrase("--exclude or --vm keeps VM {name} as it is; delete or change it", name=here.name)
     return Conflict("vm-outdated", detail, hint=hint)

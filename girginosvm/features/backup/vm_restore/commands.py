@@ -93,9 +93,9 @@ def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreReques
     examples=(
         "girginosvm vm backup restore 5d0c9a1e --name web01-check",
         "girginosvm vm backup restore 5d0c9a1e --replace",
-        "girginosvm vm backup restore 5d0c9a1e --replace --disk 1",
+        "girginosvm vm backup restore 5d0c9a1e --replace --disk-number 1",
         "girginosvm vm backup restore 5d0c9a1e --live",
-        "girginosvm vm backup restore 5d0c9a1e --pool fast --network public=lan --start",
+        "girginosvm vm backup restore 5d0c9a1e --pool fast --map-network public=lan --start",
     ),
 )
 class RestoreBackup(Command, frozen=True, kw_only=True):
@@ -115,7 +115,8 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         tuple[NetworkPair, ...],
         field(
             "OLD=NEW: put the interfaces of network OLD into network NEW.",
-            flag="network",
+            flag="map-network",
+            former_flag="network",
             separated=True,
             max_length=_MAX_NETWORKS,
         ),
@@ -126,7 +127,8 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         tuple[DiskNumber, ...],
         field(
             "With --replace: restore only the disk with this number, and keep the others as they are.",
-            flag="disk",
+            flag="disk-number",
+            former_flag="disk",
             max_length=_MAX_DISKS,
             since=2,
         ),

@@ -31,7 +31,14 @@ class JoinCluster(AgentRequest, frozen=True, kw_only=True):
         str, field("Join token, from `membership token create`.", min_length=10, max_length=200, sensitive=True)
     ]
     confirm: Annotated[bool, field("Needed if the node has VMs or images, which the cluster takes over.")] = False
-    rehearse: Annotated[bool, field("Change nothing; show what the cluster would take over, and conflicts.")] = False
+    rehearse: Annotated[
+        bool,
+        field(
+            "Change nothing; show what the cluster would take over, and conflicts.",
+            flag="dry-run",
+            former_flag="rehearse",
+        ),
+    ] = False
 
 
 @action(

@@ -36,7 +36,13 @@ from girginosvm.state.versions import since
 
 Target = Annotated[
     str,
-    field("Standby node, which has the second copy; empty: the cluster chooses one.", resource="node", max_length=253),
+    field(
+        "Standby node, which has the second copy; empty: the cluster chooses one.",
+        flag="node",
+        former_flag="target",
+        resource="node",
+        max_length=253,
+    ),
 ]
 FailoverOnly = Annotated[
     bool, field("Accept a node on which the VM can boot, but whose processor allows no live migration.", since=2)
@@ -52,14 +58,14 @@ FailoverOnly = Annotated[
     response=OperationStarted,
     status=202,
     levels=(2, 3),
-    examples=("girginosvm ha prepare web01", "girginosvm ha prepare web01 --target node2"),
+    examples=("girginosvm ha prepare web01", "girginosvm ha prepare web01 --node node2"),
 )
 class PrepareVm(Command, frozen=True, kw_only=True):
     """Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by
     itself after `ha arm`, otherwise with `drbd promote`. A running VM keeps running meanwhile, and pauses for a moment
     at the end.
 
-    For a VM that is replicated already, the command makes a new second copy: on the node that --target names, or on any
+    For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any
     if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old
     one is deleted only then.
 

@@ -356,12 +356,14 @@ class ListDecisions(ListQuery, frozen=True, kw_only=True):
     permission="ha.read",
     summary="Show whether automatic failover is on, and what it has done",
     response=responses.HaSummary,
-    examples=("girginosvm ha summary --window 1h",),
+    examples=("girginosvm ha summary --last 1h",),
 )
 class SummarizeHa(Query, frozen=True, kw_only=True):
     """The settings of the cluster, the number of protected VMs, and the failovers of a period."""
 
-    window: Annotated[str, field("The period up to now, such as 30m, 1h or 7d.", max_length=32)] = "24h"
+    window: Annotated[
+        str, field("The period up to now, such as 30m, 1h or 7d.", flag="last", former_flag="window", max_length=32)
+    ] = "24h"
 
     def fetch(self, reader: Reader) -> responses.HaSummary:
         try:

@@ -41,18 +41,18 @@ def require_preparable(tx: Tx, row: Vm, target: str) -> None:
             name=row.name,
             pool=pool,
         )
-        raise Conflict("disk-unsupported", detail, hint=f"girginosvm vm migrate {row.name} --to-pool {pool}")
+        raise Conflict("disk-unsupported", detail, hint=f"girginosvm vm migrate {row.name} --pool {pool}")
     if target == row.node:
         detail = phrase(
             "VM {name} already runs on node {other_name}", name=row.name, other_name=nodes.node_name(tx, target)
         )
-        raise Conflict("same-node", detail, hint=phrase("choose another node with --target"))
+        raise Conflict("same-node", detail, hint=phrase("choose another node with --node"))
     standby = protections.standby_node(tx, row.id, row.node)
     if standby and (target == standby or not (target or nodes.unreachable_name(tx, standby))):
         detail = phrase(
             "{node} is already the standby node of VM {name}", name=row.name, node=nodes.node_name(tx, standby)
         )
-        raise Conflict("replica-exists", detail, hint=phrase("choose another node with --target"))
+        raise Conflict("replica-exists", detail, hint=phrase("choose another node with --node"))
     require_no_task(tx, row)  # it may add a disk in a local pool
     _require_fence(tx, row)
     if reason := shared_disks.failover_obstacle(tx, row.id):

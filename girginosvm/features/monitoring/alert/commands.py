@@ -88,16 +88,18 @@ class AcknowledgeAlert(Command, frozen=True, kw_only=True):
     status=201,
     levels=(3,),
     examples=(
-        'girginosvm alert silence --node node2 --for 2h --why "new memory"',
-        "girginosvm alert silence --rule backup-overdue --vm web01 --for 7d",
-        "girginosvm alert silence --all --for 30m",
+        'girginosvm alert silence --node node2 --duration 2h --why "new memory"',
+        "girginosvm alert silence --rule backup-overdue --vm web01 --duration 7d",
+        "girginosvm alert silence --all --duration 30m",
     ),
 )
 class SilenceAlerts(Command, frozen=True, kw_only=True):
     """Silenced alerts are still listed. One that outlasts the silence is sent then. The end of an alert whose start was
     sent is always sent."""
 
-    duration: Annotated[str, field("How long, such as 2h; at most 90d.", flag="for", max_length=32)]
+    duration: Annotated[
+        str, field("How long, such as 2h; at most 90d.", flag="duration", former_flag="for", max_length=32)
+    ]
     rule: Annotated[str, field("Only the alerts of this rule.", resource="alert-rule", max_length=63)] = ""
     vm: Annotated[str, field("Only the alerts of this VM.", resource="vm", max_length=127)] = ""
     node: Annotated[

@@ -29,7 +29,7 @@ from girginosvm.state.tx import Tx
     levels=(4,),
     examples=(
         "girginosvm balance set --auto",
-        "girginosvm balance set --hours 22:00-06:00 --time-zone Europe/Istanbul",
+        "girginosvm balance set --active-hours 22:00-06:00 --time-zone Europe/Istanbul",
     ),
 )
 class SetBalance(Command, frozen=True, kw_only=True):
@@ -39,7 +39,11 @@ class SetBalance(Command, frozen=True, kw_only=True):
     auto: Annotated[bool | None, field("Move VMs without being asked.")] = None
     hours: Annotated[
         Annotated[str, field("", max_length=100)] | None,
-        field("When automatic moves may begin, such as 22:00-06:00,12:00-13:00; or always."),
+        field(
+            "When automatic moves may begin, such as 22:00-06:00,12:00-13:00; or always.",
+            flag="active-hours",
+            former_flag="hours",
+        ),
     ] = None
     time_zone: Annotated[
         str, field("Time zone of the hours, such as Europe/Istanbul. At first UTC.", max_length=200)

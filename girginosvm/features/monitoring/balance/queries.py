@@ -99,7 +99,7 @@ class ShowBalance(Query, frozen=True, kw_only=True):
     """The moves that wait or run, and the past ones, each with its reason and its result."""
 
     etag_rows = (("balance_policy", "one"),)
-    count: Annotated[int, field("How many moves to show.", ge=1, le=1000)] = 40
+    count: Annotated[int, field("How many moves to show.", flag="limit", former_flag="count", ge=1, le=1000)] = 40
 
     def fetch(self, reader: Reader) -> BalanceStatus:
         policy = load_policy(reader)

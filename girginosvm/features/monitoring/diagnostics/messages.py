@@ -276,8 +276,8 @@ ADVICE: Final = {
     "comparison.late": "wait for the next comparison; if this stays: journalctl -u girginosvm-raft -g comparison",
     "comparison.others": "on these nodes: girginosvm doctor",
     "comparison.replace": "girginosvm cluster replace-database",
-    "comparison.decide": "decide which node is right; on each other one: girginosvm cluster replace-database --source "
-    "NODE",
+    "comparison.decide": "decide which node is right; on each other one: girginosvm cluster replace-database "
+    "--from-node NODE",
     "history": "girginosvm event verify",
     "disk": "df -h {place}; df -i {place}",
     "certificate.file": "ls -l {path}",

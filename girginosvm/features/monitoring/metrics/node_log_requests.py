@@ -36,16 +36,24 @@ class NodeLog(msgspec.Struct, frozen=True):
     permission="nodelog.read",
     summary="Show the log of a node's host",
     response=NodeLog,
-    examples=("girginosvm node log h2 --severity warning", "girginosvm node log h2 --source kernel --text nvme"),
+    examples=("girginosvm node log h2 --min-severity warning", "girginosvm node log h2 --writer kernel --search nvme"),
 )
 class ShowNodeLog(AgentRequest, frozen=True, kw_only=True):
     """The newest lines that the services of girginosvm, libvirt and the kernel have written to the journal of systemd.
     Secrets are taken out."""
 
     node: Annotated[NameOrId, field("Node, by name or ID.", resource="node")]
-    text: Annotated[str, field("Only lines with this text, in upper or lower case.", max_length=200)] = ""
-    source: Annotated[Literal["all", "girginosvm", "libvirt", "kernel"], field("Who has written the lines.")] = "all"
-    severity: Annotated[Severity, field("Only lines of this severity, and worse ones.")] = "debug"
+    text: Annotated[
+        str,
+        field("Only lines with this text, in upper or lower case.", flag="search", former_flag="text", max_length=200),
+    ] = ""
+    source: Annotated[
+        Literal["all", "girginosvm", "libvirt", "kernel"],
+        field("Who has written the lines.", flag="writer", former_flag="source"),
+    ] = "all"
+    severity: Annotated[
+        Severity, field("Only lines of this severity, and worse ones.", flag="min-severity", former_flag="severity")
+    ] = "debug"
     limit: Annotated[int, field("Maximum number of lines.", ge=1, le=1000)] = 100
     cursor: Annotated[
         str,

@@ -112,13 +112,16 @@ class ShowNodeHistory(AgentRequest, frozen=True, kw_only=True):
     permission="vm.read",
     summary="Show the VMs with the highest load",
     response=VmLoads,
-    examples=("girginosvm vm top --by disk",),
+    examples=("girginosvm vm top --sort disk",),
 )
 class ListVmLoad(AgentRequest, frozen=True, kw_only=True):
     """Averages over ten seconds, from all nodes."""
 
-    by: Annotated[Literal["cpu", "memory", "disk", "network", "io-wait", "steal"], field("What to sort by.")] = "cpu"
-    count: Annotated[int, field("How many VMs to show.", ge=1, le=100_000)] = 20
+    by: Annotated[
+        Literal["cpu", "memory", "disk", "network", "io-wait", "steal"],
+        field("What to sort by.", flag="sort", former_flag="by"),
+    ] = "cpu"
+    count: Annotated[int, field("How many VMs to show.", flag="limit", former_flag="count", ge=1, le=100_000)] = 20
 
 
 @action(

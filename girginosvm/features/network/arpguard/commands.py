@@ -19,7 +19,15 @@ from girginosvm.state.tx import Tx
 
 MAX_VIOLATIONS: Final = 500
 Bridge = Annotated[NameOrId, field("Bridge or name of a network.", resource="network")]
-Gateway = Annotated[str, field("IPv4 or IPv6 address of the gateway; empty: that of the network.", max_length=45)]
+Gateway = Annotated[
+    str,
+    field(
+        "IPv4 or IPv6 address of the gateway; empty: that of the network.",
+        flag="address",
+        former_flag="ip",
+        max_length=45,
+    ),
+]
 
 
 def gateway_address(network: Network, text: str) -> str:
@@ -30,7 +38,7 @@ def gateway_address(network: Network, text: str) -> str:
         detail = (
             phrase("{value} is not an IP address", value=repr(text))
             if text
-            else phrase("network {network} has no gateway; use --ip", network=network.name)
+            else phrase("network {network} has no gateway; use --address", network=network.name)
         )
         raise Invalid("address-invalid", detail, errors=(field_error("/ip", detail),)) from error
 
@@ -44,7 +52,7 @@ def gateway_address(network: Network, text: str) -> str:
     response=dict[str, str],
     status=201,
     levels=(2,),
-    examples=("girginosvm arpguard pin --bridge br-vsw --ip 49.12.158.177 --mac aa:bb:cc:dd:ee:ff",),
+    examples=("girginosvm arpguard pin --bridge br-vsw --address 49.12.158.177 --mac aa:bb:cc:dd:ee:ff",),
 )
 class PinGateway(Command, frozen=True, kw_only=True):
     """All nodes then drop and report ARP and neighbour discovery in which another device claims the address. An IPv6
@@ -84,7 +92,7 @@ class PinGateway(Command, frozen=True, kw_only=True):
     audit="unpin {ip} in network {bridge}",
     response=dict[str, str],
     levels=(2,),
-    examples=("girginosvm arpguard unpin --bridge br-vsw --ip 49.12.158.177",),
+    examples=("girginosvm arpguard unpin --bridge br-vsw --address 49.12.158.177",),
 )
 class UnpinGateway(Command, frozen=True, kw_only=True):
     """Do this before the gateway is replaced by another device."""

@@ -25,19 +25,25 @@ _Customers = Annotated[tuple[NameOrId, ...], msgspec.Meta(max_length=2000)]
     audit="enforce security group {group}",
     response=SecurityGroup,
     levels=(3,),
-    examples=("girginosvm fw group enforce no-smtp", "girginosvm fw group enforce no-smtp --except acme"),
+    examples=("girginosvm fw group enforce no-smtp", "girginosvm fw group enforce no-smtp --exclude acme"),
 )
 class EnforceGroup(Command, frozen=True, kw_only=True, rename={"exempt": "except"}):
     """Tenants cannot change these rules. Without options, they apply to all customers. The options replace those that
     were given before. Open connections stay open."""
 
     group: GroupRef
-    only: Annotated[_Customers, field("Only for this customer.", resource="customer", separated=True)] = ()
-    exempt: Annotated[_Customers, field("Not for this customer.", resource="customer", separated=True)] = ()
+    only: Annotated[
+        _Customers,
+        field("Only for this customer.", flag="customer", former_flag="only", resource="customer", separated=True),
+    ] = ()
+    exempt: Annotated[
+        _Customers,
+        field("Not for this customer.", flag="exclude", former_flag="except", resource="customer", separated=True),
+    ] = ()
 
     def validate(self) -> None:
         if self.only and self.exempt:
-            raise Invalid("body-invalid", phrase("give either --only or --except"))
+            raise Invalid("body-invalid", phrase("give either --customer or --exclude"))
 
     def apply(self, tx: Tx) -> SecurityGroup:
         group = get_group(tx, self.group)

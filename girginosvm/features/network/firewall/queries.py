@@ -111,7 +111,9 @@ class CheckPacket(Query, frozen=True, kw_only=True):
     port: Annotated[int, field("Destination port.", ge=0, le=65535)] = 0
     protocol: Annotated[Literal["tcp", "udp", "icmp", "sctp", "gre", "esp", "ah"], field("Protocol.")] = "tcp"
     direction: Annotated[Direction, field("`in`: the other side opens the connection; `out`: the VM.")] = "in"
-    interface: Annotated[int, field("Number of the VM's interface.", ge=0, le=63)] = 0
+    interface: Annotated[
+        int, field("Number of the VM's interface.", flag="nic", former_flag="interface", ge=0, le=63)
+    ] = 0
 
     def fetch(self, reader: Reader) -> PacketVerdict:
         try:

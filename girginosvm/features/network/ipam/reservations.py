@@ -100,14 +100,14 @@ class ListReservations(ListQuery, frozen=True, kw_only=True):
     response=dict[str, str],
     levels=(2,),
     positionals=("address",),
-    examples=("girginosvm ipam reserve servers 192.0.2.150 --note printer",),
+    examples=("girginosvm ipam reserve servers 192.0.2.150 --notes printer",),
 )
 class ReserveAddress(Command, frozen=True, kw_only=True):
     """It stays reserved until `ipam release`."""
 
     network: NetworkRef
     address: Address
-    note: Annotated[str, field("What uses it.", max_length=200)] = ""
+    note: Annotated[str, field("What uses it.", flag="notes", former_flag="note", max_length=200)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         network = get_network(tx, self.network)

@@ -132,7 +132,7 @@ def _renew(tx: Tx, vm: VmView, node: str) -> None:
             node=nodes.node_name(tx, node),
             name=vm.name,
         )
-        raise Conflict("replica-leftover", detail, hint=phrase("choose another node with --target"))
+        raise Conflict("replica-leftover", detail, hint=phrase("choose another node with --node"))
     tx.execute("UPDATE replica SET removing = 0, keeps = 0, created = 0, detached = 0 WHERE vm = ? AND node = ?", copy)
     tx.execute("UPDATE replica_replaced SET waits = 0 WHERE vm = ? AND node = ?", copy)
     tx.execute("DELETE FROM replica_found WHERE vm = ? AND node = ?", copy)

@@ -333,7 +333,7 @@ def free_port(tx: Tx, first: str, second: str) -> int:
             "{node} and {other_node}", node=nodes.node_name(tx, first), other_node=nodes.node_name(tx, second)
         )
         detail = phrase("all {count} ports for replicated disks are in use on {names}", count=len(PORTS), names=names)
-        raise ResourceExhausted("replica-ports", detail, hint=phrase("choose another node with --target"))
+        raise ResourceExhausted("replica-ports", detail, hint=phrase("choose another node with --node"))
     return port
 
 

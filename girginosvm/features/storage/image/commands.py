@@ -215,7 +215,8 @@ class UploadImage(StreamingRequest, frozen=True, kw_only=True):
         field("Firmware that new VMs of this image get; auto: the one that its OVF or its partitions need."),
     ] = "auto"
     disk: Annotated[
-        Annotated[int, msgspec.Meta(ge=0, le=255)] | None, field("Which disk of an OVA to take; 0 is the first.")
+        Annotated[int, msgspec.Meta(ge=0, le=255)] | None,
+        field("Which disk of an OVA to take; 0 is the first.", flag="disk-number", former_flag="disk"),
     ] = None
 
 

@@ -57,7 +57,7 @@ LvmName = Annotated[
     positionals=("name",),
     examples=(
         "girginosvm storage pool add fast --path /srv/fast",
-        "girginosvm storage pool add vms --disk node1:sdb --disk node2:sdb --dry-run",
+        "girginosvm storage pool add vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run",
         "girginosvm storage pool add fast --volume-group vg0 --thin-pool tp0",
         "girginosvm storage pool add ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE",
         "girginosvm storage pool add nas --nfs nas.example.com:/vms",
@@ -91,9 +91,16 @@ class AddPool(Command, frozen=True, kw_only=True):
         LvmName, field("Thin pool in the volume group; empty: each disk gets all of its space at once.", since=2)
     ] = ""
     reserve_percent: Annotated[
-        int, field("Part of the pool's space that is always kept free, in percent.", ge=0, le=90, flag="reserve")
+        int,
+        field(
+            "Part of the pool's space that is always kept free, in percent.",
+            ge=0,
+            le=90,
+            flag="reserve-percent",
+            former_flag="reserve",
+        ),
     ] = 5
-    disks: Annotated[DiskChoices, field("", since=3)] = ()
+    disks: Annotated[DiskChoices, field("", flag="empty-disk", former_flag="disk", since=3)] = ()
     ceph_monitors: Annotated[
         str, field("Monitors of Ceph: a list, or the file ceph.conf.", max_length=65536, since=3)
     ] = ""

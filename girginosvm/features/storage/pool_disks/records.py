@@ -49,7 +49,9 @@ def require_new(db: Database, name: str) -> None:
         raise Invalid("body-invalid", detail, errors=(field_error("/name", detail),))
     if other := find_pool_by_name(db, name) or user_of_group(db, name):
         detail = phrase("storage pool {name} already exists, at {path}", name=other.name, path=other.path)
-        hint = f"girginosvm storage pool extend {name} --disk NODE:DISK" if other.path == path_of(other.name) else ""
+        hint = (
+            f"girginosvm storage pool extend {name} --empty-disk NODE:DISK" if other.path == path_of(other.name) else ""
+        )
         raise Conflict("pool-exists", detail, hint=hint)
     require_idle(db, name)
 

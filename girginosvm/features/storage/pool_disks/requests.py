@@ -19,8 +19,8 @@ from girginosvm.features.storage.pool_disks.responses import NodeDisks, PoolDisk
     examples=("girginosvm node disks", "girginosvm node disks node2"),
 )
 class ListNodeDisks(AgentRequest, frozen=True, kw_only=True):
-    """`storage pool create --disk` takes the empty ones. For each other disk or RAID array, the list says why it cannot
-    be used. The nodes read their disks now, which wakes those that sleep."""
+    """`storage pool create --empty-disk` takes the empty ones. For each other disk or RAID array, the list says why it
+    cannot be used. The nodes read their disks now, which wakes those that sleep."""
 
     node: Annotated[str, field("Only this node.", resource="node", max_length=63)] = ""
 
@@ -57,14 +57,14 @@ class PreviewPoolDisks(AgentRequest, frozen=True, kw_only=True):
     summary="Give further empty disks to a storage pool",
     response=dict[str, str],
     status=202,
-    examples=("girginosvm storage pool extend vms --disk node4:sdb",),
+    examples=("girginosvm storage pool extend vms --empty-disk node4:sdb",),
 )
 class ExtendPool(AgentRequest, frozen=True, kw_only=True):
     """For a pool that was created with `--disk`. A node that has the pool enlarges it while its VMs run; another node
     creates it. A disk cannot be taken out again. Disks that the pool has already stay as they are."""
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
-    disks: Annotated[DiskChoices, field("", min_length=1)]
+    disks: Annotated[DiskChoices, field("", flag="empty-disk", former_flag="disk", min_length=1)]
 
 
 @action(

@@ -20,7 +20,14 @@ from girginosvm.features.tenants.tenant.service import delete_users_of
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-IncludeProtected = Annotated[bool, field("Also delete its protected VMs and backups. Only for administrators.")]
+IncludeProtected = Annotated[
+    bool,
+    field(
+        "Also delete its protected VMs and backups. Only for administrators.",
+        flag="with-protected",
+        former_flag="include-protected",
+    ),
+]
 
 
 class CustomerEndStarted(msgspec.Struct, frozen=True):

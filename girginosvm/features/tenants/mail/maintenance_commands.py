@@ -31,7 +31,9 @@ MAX_PLANNED: Final = 200
 _MAX_DAYS: Final = 31
 _KEPT_MS: Final = 90 * DAY_MS
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d{1,6})?)? ?(Z|UTC|[+-]\d\d:?\d\d)?", re.ASCII | re.I)
-_START: Final = field("When it begins, such as 2027-01-31T22:00+03:00; without a zone: UTC.", flag="from")
+_START: Final = field(
+    "When it begins, such as 2027-01-31T22:00+03:00; without a zone: UTC.", flag="at", former_flag="from"
+)
 _END: Final = field("When it ends.", flag="until")
 _TEXT: Final = field("What customers have to expect. They get it as it is, so name no node in it.")
 _TURKISH: Final = field("The same in Turkish; default: all customers get the other text.")
@@ -99,7 +101,7 @@ def _forget_old(tx: Tx) -> None:
     status=201,
     levels=(4,),
     examples=(
-        "girginosvm portal maintenance announce --nodes h1 --from 2027-01-31T22:00 --until 2027-01-31T23:00 "
+        "girginosvm portal maintenance announce --node h1 --at 2027-01-31T22:00 --until 2027-01-31T23:00 "
         "--text 'Each VM is restarted once.'",
     ),
 )
@@ -112,9 +114,20 @@ class AnnounceMaintenance(Command, frozen=True, kw_only=True):
     text: Annotated[_Text, _TEXT]
     text_tr: Annotated[_Text, _TURKISH] = ""
     nodes: Annotated[
-        _Names, field("It concerns the VMs on these nodes.", resource="node", separated=True, unique=True)
+        _Names,
+        field(
+            "It concerns the VMs on these nodes.",
+            flag="node",
+            former_flag="nodes",
+            resource="node",
+            separated=True,
+            unique=True,
+        ),
     ] = ()
-    vms: Annotated[_Names, field("It concerns these VMs.", resource="vm", separated=True, unique=True)] = ()
+    vms: Annotated[
+        _Names,
+        field("It concerns these VMs.", flag="vm", former_flag="vms", resource="vm", separated=True, unique=True),
+    ] = ()
 
     def validate(self) -> None:
         """Check that it concerns something."""

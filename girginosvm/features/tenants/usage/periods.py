@@ -34,7 +34,7 @@ def parse_period(reader: Reader, start: str, end: str) -> Period:
     to_ms = _parse_time(end, "/to") if end else now_ms
     from_ms = _parse_time(start, "/from") if start else month_start_ms(to_ms - 1)
     if end and to_ms <= from_ms:
-        detail = phrase("--to must be later than --from; the period ends before the time that --to names")
+        detail = phrase("--until must be later than --since; the period ends before the time that --until names")
         raise Invalid("list-invalid", detail, errors=(field_error("/to", detail),))
     return Period(from_ms, max(from_ms, min(to_ms, now_ms)))
 

@@ -91,9 +91,17 @@ class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from",
     customer: OptionalCustomer = ""
     project: OptionalProject = ""
     start: Annotated[
-        str, field("Beginning, such as 2027-01-01; UTC unless it has a zone. Empty: this month.", max_length=64)
+        str,
+        field(
+            "Beginning, such as 2027-01-01; UTC unless it has a zone. Empty: this month.",
+            flag="since",
+            former_flag="from",
+            max_length=64,
+        ),
     ] = ""
-    end: Annotated[str, field("End, which is not included. Empty: now.", max_length=64)] = ""
+    end: Annotated[
+        str, field("End, which is not included. Empty: now.", flag="until", former_flag="to", max_length=64)
+    ] = ""
 
     @classmethod
     def find_deleted(cls, reader: Reader, resource: str, text: str) -> str | None:
@@ -120,7 +128,7 @@ class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from",
     permission="usage.read",
     summary="List what VMs have used in a period",
     response=UsageTotals,
-    examples=("girginosvm usage list --customer acme --from 2027-01-01 --to 2027-02-01 --format csv",),
+    examples=("girginosvm usage list --customer acme --since 2027-01-01 --until 2027-02-01 --format csv",),
 )
 class ListUsage(_UsageQuery, frozen=True, kw_only=True):
     """Each VM, retained disk, backup and VPC has a row for each customer, project and plan that it had, also if it

@@ -65,7 +65,7 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
     summary="Show the VMs of a Proxmox, ESXi or libvirt host, and what their import would create",
     response=HostVms,
     positionals=("source",),
-    examples=("girginosvm vm import-host scan proxmox://pve1 --map vmbr0=lan",),
+    examples=("girginosvm vm import-host scan proxmox://pve1 --map-network vmbr0=lan",),
 )
 class ScanImportHost(HostFields, AgentRequest, frozen=True, kw_only=True):
     """Reads all VMs unless some are named, and reserves nothing. Each is checked alone, so all of them together may
@@ -80,7 +80,7 @@ class ScanImportHost(HostFields, AgentRequest, frozen=True, kw_only=True):
     response=HostVms,
     positionals=("source",),
     examples=(
-        "girginosvm vm import-host start proxmox://pve1 --all --map vmbr0=lan --map-pool local-lvm=fast",
+        "girginosvm vm import-host start proxmox://pve1 --all --map-network vmbr0=lan --map-pool local-lvm=fast",
         "girginosvm vm import-host start esxi://esx1 --vm 7,12=shop --network lan",
     ),
 )

@@ -39,7 +39,9 @@ class CreateImage(Command, frozen=True, kw_only=True):
 
     name: Annotated[ImageName, field("Name of the image.")]
     vm: Annotated[NameOrId, field("The VM to copy.", resource="vm")]
-    disk: Annotated[_DiskNumber, field("Number of the disk; 0 is the system disk.")] = 0
+    disk: Annotated[
+        _DiskNumber, field("Number of the disk; 0 is the system disk.", flag="disk-number", former_flag="disk")
+    ] = 0
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_own_vm(tx, self.vm)
@@ -63,15 +65,21 @@ class CreateImage(Command, frozen=True, kw_only=True):
     levels=(3,),
     examples=(
         "girginosvm vm export web-01 --output web-01.ova",
-        "girginosvm vm export web-01 --disk 1 --output data.qcow2",
+        "girginosvm vm export web-01 --disk-number 1 --output data.qcow2",
     ),
 )
 class ExportVm(Command, frozen=True, kw_only=True):
     """The node copies the disks as they are at one moment, and keeps the export for 24 hours. The VM may run."""
 
     vm: Annotated[NameOrId, field("VM, by name or ID.", resource="vm")]
-    type: Annotated[ExportType, field("An OVA has disks and hardware settings, a qcow2 file one disk.")] = "ova"
-    disk: Annotated[_DiskNumber | None, field("Only the disk with this number; 0 is the system disk.")] = None
+    type: Annotated[
+        ExportType,
+        field("An OVA has disks and hardware settings, a qcow2 file one disk.", flag="kind", former_flag="type"),
+    ] = "ova"
+    disk: Annotated[
+        _DiskNumber | None,
+        field("Only the disk with this number; 0 is the system disk.", flag="disk-number", former_flag="disk"),
+    ] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_own_vm(tx, self.vm)

@@ -38,7 +38,7 @@ def refuse_unprepared() -> NoReturn:
     examples=(
         "girginosvm vm import web.ova --name web01 --network lan --address 192.0.2.40",
         "girginosvm vm import system.vmdk data.vmdk --name db01 --memory 8G",
-        "girginosvm vm import proxmox://pve1/100 --name web01 --map vmbr0=lan --dry-run",
+        "girginosvm vm import proxmox://pve1/100 --name web01 --map-network vmbr0=lan --dry-run",
     ),
 )
 class StartImport(ImportFields, Command, frozen=True, kw_only=True):

@@ -37,7 +37,8 @@ NetworkMap = Annotated[
     field(
         "NET=NETWORK: put the interfaces of the source's bridge or port group NET into NETWORK; "
         "NET=none leaves them out.",
-        flag="map",
+        flag="map-network",
+        former_flag="map",
         max_length=64,
     ),
 ]
@@ -172,7 +173,13 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     ] = ()
     skipped_disks: Annotated[
         tuple[Entry, ...],
-        field("Disk that is not imported, by its name in the preview.", flag="skip-disk", max_length=64, since=2),
+        field(
+            "Disk that is not imported, by its name in the preview.",
+            flag="exclude-disk",
+            former_flag="skip-disk",
+            max_length=64,
+            since=2,
+        ),
     ] = ()
     pools: Annotated[tuple[Entry, ...], field(POOL_MAP_HELP, flag="map-pool", max_length=64, since=2)] = ()
 

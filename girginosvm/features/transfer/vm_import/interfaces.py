@@ -70,7 +70,9 @@ def plan_interfaces(
     nics = source_nics(source)
     networks = _choose_networks(db, nics, choices, is_alone)
     if len(networks) > MAX_INTERFACES:
-        detail = phrase("a VM has at most {count} interfaces; leave some out with --map NET=none", count=MAX_INTERFACES)
+        detail = phrase(
+            "a VM has at most {count} interfaces; leave some out with --map-network NET=none", count=MAX_INTERFACES
+        )
         raise Invalid("import-unsupported", detail)
     named_macs = _by_interface("macs", choices.macs, networks)
     named_addresses = _by_interface("addresses", choices.addresses, networks)
@@ -102,7 +104,9 @@ def _choose_networks(
             detail = phrase("there is no network {name}", name=name)
         else:
             network = _namesake(db, nic) or (network_named(db, "default") if has_one_network else None)
-            detail = phrase("choose a network for {name} of the source, with --map or --network", name=nic.network)
+            detail = phrase(
+                "choose a network for {name} of the source, with --map-network or --network", name=nic.network
+            )
         if network is None:
             raise NotFound("network-missing", detail, hint="girginosvm net list")
         networks[number] = network

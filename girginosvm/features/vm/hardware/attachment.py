@@ -133,8 +133,8 @@ class ReplicateRetainedDiskTask(AddReplicatedDisk, frozen=True, kw_only=True):
     status=202,
     levels=(3, 4),
     examples=(
-        "girginosvm vm disk attach web01 --disk /var/lib/girginosvm/storage/ID-1.qcow2",
-        "girginosvm vm disk attach web01 --disk /var/lib/girginosvm/storage/ID-0.qcow2 --replace 0",
+        "girginosvm vm disk attach web01 --retained-disk /var/lib/girginosvm/storage/ID-1.qcow2",
+        "girginosvm vm disk attach web01 --retained-disk /var/lib/girginosvm/storage/ID-0.qcow2 --replace-disk 0",
     ),
 )
 class AttachDisk(Command, frozen=True, kw_only=True):
@@ -145,13 +145,29 @@ class AttachDisk(Command, frozen=True, kw_only=True):
     others asks for its recovery key."""
 
     vm: VmRef
-    disk: Annotated[str, field("Retained disk, by ID or path.", resource="disk", min_length=1, max_length=400)]
+    disk: Annotated[
+        str,
+        field(
+            "Retained disk, by ID or path.",
+            flag="retained-disk",
+            former_flag="disk",
+            resource="disk",
+            min_length=1,
+            max_length=400,
+        ),
+    ]
     pool: Annotated[
         str, field("Storage pool to copy it to; empty: it stays where it is.", resource="pool", max_length=63)
     ] = ""
     other_customer: Annotated[bool, field("Allow a disk that is not known to be of the VM's customer.")] = False
     replace: Annotated[
-        disks.Number | None, field("Number of the disk whose place it takes; the first one is 0.", since=2)
+        disks.Number | None,
+        field(
+            "Number of the disk whose place it takes; the first one is 0.",
+            flag="replace-disk",
+            former_flag="replace",
+            since=2,
+        ),
     ] = None
 
     def validate(self) -> None:
@@ -240,7 +256,7 @@ def _require_usable(tx: Tx, vm: Vm, disk: RetainedDisk) -> None:
     if disk.node != vm.node and not is_shared:
         node = nodes.node_name(tx, disk.node)
         detail = phrase("the disk is on node {node}, and VM {name} is not", node=node, name=vm.name)
-        raise Conflict("disk-elsewhere", detail, hint=f"girginosvm vm migrate {vm.name} --target {node}")
+        raise Conflict("disk-elsewhere", detail, hint=f"girginosvm vm migrate {vm.name} --node {node}")
     if user := tx.value(
         "SELECT name FROM vm JOIN vm_disk ON vm_disk.vm = vm.id WHERE path = ? AND (node = ? OR ?) "
         "ORDER BY vm.id LIMIT 1",

@@ -31,7 +31,16 @@ from girginosvm.state.versions import since
 
 MAX_DISKS: Final = 16
 Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", unit="GiB")]
-Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
+Number = Annotated[
+    int,
+    field(
+        "Number of the disk, as `vm show` has it; the first one is 0.",
+        flag="disk-number",
+        former_flag="number",
+        ge=0,
+        le=MAX_DISKS,
+    ),
+]
 
 
 def get_changeable_vm(tx: Tx, vm: str, what: Message) -> Vm:
@@ -219,7 +228,7 @@ class GrowDisk(Command, frozen=True, kw_only=True):
     audit="change disk {number} of VM {vm}",
     response=dict[str, bool],
     levels=(4,),
-    examples=("girginosvm vm disk set web01 --number 1 --no-backup",),
+    examples=("girginosvm vm disk set web01 --disk-number 1 --no-backup",),
 )
 class ChangeDisk(Command, frozen=True, kw_only=True):
     """It applies from the next backup on. A restore in place keeps a disk that is left out, and a VM that is created
@@ -270,7 +279,7 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     levels=(2,),
     destructive=True,
     preview_path="/v1/vms/{vm}",
-    examples=("girginosvm vm disk rm web01 --number 1",),
+    examples=("girginosvm vm disk rm web01 --disk-number 1",),
 )
 class DetachDisk(Command, frozen=True, kw_only=True):
     """Unmount it in the guest first. Its part of each snapshot goes with it. `storage disk list` shows the disks that

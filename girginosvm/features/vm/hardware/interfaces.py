@@ -133,13 +133,22 @@ class DetachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(2,),
-    examples=("girginosvm vm nic rm web01 --number 1",),
+    examples=("girginosvm vm nic rm web01 --nic 1",),
 )
 class RemoveInterface(Command, frozen=True, kw_only=True):
     """Its addresses become free."""
 
     vm: VmRef
-    number: Annotated[int, field("Number of the interface, as `vm show` has it; the first one is 0.", ge=0, le=63)]
+    number: Annotated[
+        int,
+        field(
+            "Number of the interface, as `vm show` has it; the first one is 0.",
+            flag="nic",
+            former_flag="number",
+            ge=0,
+            le=63,
+        ),
+    ]
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = tasks.get_own_vm(tx, self.vm)

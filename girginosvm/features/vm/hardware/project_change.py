@@ -53,7 +53,7 @@ def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str
                 network=network["name"],
                 project=network["project"],
             ),
-            hint=f"girginosvm vm nic set {vm.name} --number {network['n']} --network NAME",
+            hint=f"girginosvm vm nic set {vm.name} --nic {network['n']} --network NAME",
         )
     return project
 

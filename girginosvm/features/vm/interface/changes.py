@@ -112,7 +112,7 @@ class AddressRemoval(msgspec.Struct, frozen=True, tag="removal"):
         if text not in nic.secondary:
             detail = phrase("{address} is a primary address of VM {name}", address=text, name=vm.name)
             hint = phrase(
-                "replace it instead: girginosvm vm nic set {name} --number {n} --address auto", name=vm.name, n=nic.n
+                "replace it instead: girginosvm vm nic set {name} --nic {n} --address auto", name=vm.name, n=nic.n
             )
             raise Conflict("address-primary", detail, hint=hint)
         leases.release(tx, nic, text)

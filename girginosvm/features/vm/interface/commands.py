@@ -20,7 +20,16 @@ from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
-_Number = Annotated[int, field("Number of the interface, as `vm show` has it; the first one is 0.", ge=0, le=63)]
+_Number = Annotated[
+    int,
+    field(
+        "Number of the interface, as `vm show` has it; the first one is 0.",
+        flag="nic",
+        former_flag="number",
+        ge=0,
+        le=63,
+    ),
+]
 _ResetNetwork = Annotated[bool, field("Let cloud-init write the new settings into the guest. A running one reboots.")]
 
 
@@ -45,7 +54,7 @@ class InterfaceChangeStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     levels=(3, 4),
     examples=(
         "girginosvm vm nic set web01 --address 203.0.113.11 --reset-network",
-        "girginosvm vm nic set web01 --number 1 --network acme-net",
+        "girginosvm vm nic set web01 --nic 1 --network acme-net",
         "girginosvm vm nic set web01 --no-connected",
         "girginosvm vm nic set router --vlans 10,20,30-39",
     ),
@@ -132,7 +141,15 @@ class RemoveVmAddress(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     address: Annotated[str, field("The address or /64.", max_length=49)]
-    number: Annotated[int, field("Number of the interface, if several have the address.", ge=0, le=63)] | None = None
+    number: (
+        Annotated[
+            int,
+            field(
+                "Number of the interface, if several have the address.", flag="nic", former_flag="number", ge=0, le=63
+            ),
+        ]
+        | None
+    ) = None
     reset_network: _ResetNetwork = False
 
     def apply(self, tx: Tx) -> InterfaceChangeStarted:
@@ -142,7 +159,7 @@ class RemoveVmAddress(Command, frozen=True, kw_only=True):
         if not holders:
             raise changes.missing_address(vm, self.address)
         if len(holders) > 1:  # VPCs may have the same addresses
-            detail = phrase("several interfaces have this address; choose one with --number")
+            detail = phrase("several interfaces have this address; choose one with --nic")
             raise Invalid("body-invalid", detail, errors=(field_error("/number", detail),))
         return request_change(
             tx, vm, holders[0], changes.AddressRemoval(self.address), resets_network=self.reset_network

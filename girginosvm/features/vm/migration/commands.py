@@ -32,12 +32,12 @@ Bandwidth = Annotated[
     response=OperationStarted,
     status=202,
     levels=(2, 5),
-    examples=("girginosvm vm migrate web01 --target node2",),
+    examples=("girginosvm vm migrate web01 --node node2",),
 )
 class MigrateVm(Command, frozen=True, kw_only=True):
     """The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end,
     and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut
-    down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--to-pool` alone,
+    down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone,
     only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated
     disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and
     those of a replicated VM; former qcow2 files move if the target has room. `vm snapshot list` shows the nodes of
@@ -45,7 +45,14 @@ class MigrateVm(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     target: Annotated[
-        str, field("Node to move the VM to; empty: the cluster chooses one.", resource="node", max_length=253)
+        str,
+        field(
+            "Node to move the VM to; empty: the cluster chooses one.",
+            flag="node",
+            former_flag="target",
+            resource="node",
+            max_length=253,
+        ),
     ] = ""
     pool: Annotated[
         str,
@@ -53,7 +60,8 @@ class MigrateVm(Command, frozen=True, kw_only=True):
             "Storage pool for all disks; empty: each keeps its pool.",
             resource="pool",
             max_length=63,
-            flag="to-pool",
+            flag="pool",
+            former_flag="to-pool",
         ),
     ] = ""
     detect_zeroes: Annotated[bool, field("Don't write blocks of zeros, so that the new disks stay small.")] = False
@@ -70,7 +78,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     def validate(self) -> None:
         if self.ignore_cpu_features and not self.target:
             detail = phrase("name the node that may lack CPU features of the guest")
-            hint = phrase("add --target NODE")
+            hint = phrase("add --node NODE")
             raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/target", detail),))
 
     def apply(self, tx: Tx) -> OperationStarted:
@@ -123,15 +131,27 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(3,),
-    examples=("girginosvm vm disk move web01 --number 1 --to-pool fast",),
+    examples=("girginosvm vm disk move web01 --disk-number 1 --pool fast",),
 )
 class MoveDisk(Command, frozen=True, kw_only=True):
     """The VM stays on its node. If it runs, it pauses for a moment at the end. The old disk is deleted when the VM has
     the new one. Meanwhile the VM can't be started, shut down or changed; `vm migrate-cancel` ends the move."""
 
     vm: VmRef
-    pool: Annotated[str, field("New storage pool.", resource="pool", min_length=1, max_length=63, flag="to-pool")]
-    number: Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=16)] = 0
+    pool: Annotated[
+        str,
+        field("New storage pool.", resource="pool", min_length=1, max_length=63, flag="pool", former_flag="to-pool"),
+    ]
+    number: Annotated[
+        int,
+        field(
+            "Number of the disk, as `vm show` has it; the first one is 0.",
+            flag="disk-number",
+            former_flag="number",
+            ge=0,
+            le=16,
+        ),
+    ] = 0
     bandwidth_mib_s: Bandwidth = 0
 
     def apply(self, tx: Tx) -> OperationStarted:

@@ -113,14 +113,16 @@ class _Reason(msgspec.Struct, frozen=True, kw_only=True):
     permission="node.read",
     summary="Show which VMs are still on a node, and why",
     response=Evacuation,
-    examples=("girginosvm node evacuation h2", "girginosvm node evacuation h2 --preview"),
+    examples=("girginosvm node evacuation h2", "girginosvm node evacuation h2 --dry-run"),
 )
 class ShowEvacuation(Query, frozen=True, kw_only=True):
     """For a node in maintenance, or one that is prepared for shutdown. `node downtime` says whether its host may be
     switched off. VMs that have moved away are listed until they are back."""
 
     node: Annotated[NameOrId, field("Node.", resource="node")]
-    preview: Annotated[bool, field("Show what would happen if the maintenance began now.")] = False
+    preview: Annotated[
+        bool, field("Show what would happen if the maintenance began now.", flag="dry-run", former_flag="preview")
+    ] = False
 
     def fetch(self, reader: Reader) -> Evacuation:
         reason = _Reason(code="vm-unmanaged", detail="it is not managed by girginosvm")

@@ -46,8 +46,8 @@ def store_places(tx: Tx, name: str, places: Iterable[str]) -> None:
     levels=(4,),
     positionals=("name",),
     examples=(
-        "girginosvm device mapping create gpu --id 10de:2235",
-        "girginosvm device mapping create fast --id 8086:10ca --network vlan20 --only h1/0000:01:00.0",
+        "girginosvm device mapping create gpu --product-id 10de:2235",
+        "girginosvm device mapping create fast --product-id 8086:10ca --network vlan20 --host-device h1/0000:01:00.0",
     ),
 )
 class CreateDeviceMapping(Command, frozen=True, kw_only=True):
@@ -55,11 +55,13 @@ class CreateDeviceMapping(Command, frozen=True, kw_only=True):
     left out. Several mappings may have the same devices, such as virtual functions for different networks."""
 
     name: Annotated[Name, field("Name of the mapping.")]
-    hardware_id: Annotated[str, field("Vendor and product, such as 10de:2235.", flag="id", max_length=32)]
+    hardware_id: Annotated[
+        str, field("Vendor and product, such as 10de:2235.", flag="product-id", former_flag="id", max_length=32)
+    ]
     network: Annotated[
         str, field("For virtual functions: the network whose VLAN they get.", resource="network", max_length=63)
     ] = ""
-    only: Annotated[_Places, field(f"{_ONLY}.", separated=True)] = ()
+    only: Annotated[_Places, field(f"{_ONLY}.", flag="host-device", former_flag="only", separated=True)] = ()
 
     def apply(self, tx: Tx) -> DeviceMapping:
         if find_mapping(tx, self.name):
@@ -84,13 +86,15 @@ class CreateDeviceMapping(Command, frozen=True, kw_only=True):
     audit="change device mapping {mapping}",
     response=DeviceMapping,
     levels=(4,),
-    examples=("girginosvm device mapping set gpu --only h1,h2/0000:41:00.0",),
+    examples=("girginosvm device mapping set gpu --host-device h1,h2/0000:41:00.0",),
 )
 class ChangeDeviceMapping(Command, frozen=True, kw_only=True):
     """A device that is booked for a VM cannot be left out. For another ID or network, create another mapping."""
 
     mapping: MappingRef
-    only: Annotated[_Places | None, field(f'{_ONLY}; "": all.', separated=True)] = None
+    only: Annotated[
+        _Places | None, field(f'{_ONLY}; "": all.', flag="host-device", former_flag="only", separated=True)
+    ] = None
 
     def validate(self) -> None:
         if self.only is None:

@@ -93,7 +93,7 @@ def _require_failovers(tx: Tx, book: RuleBook, rule: Rule) -> None:
                 node=node_name(tx, member.standby),
             )
             hint = phrase(
-                "make the rule soft, or choose another standby node first: girginosvm ha prepare {name} --target NODE",
+                "make the rule soft, or choose another standby node first: girginosvm ha prepare {name} --node NODE",
                 name=member.name,
             )
             raise SafetyCheckFailed("rule-ends-failover", detail, hint=hint)

@@ -79,13 +79,15 @@ def _is_confined(tx: Tx) -> bool:
     response=OperationStarted,
     status=202,
     levels=(2,),
-    examples=("girginosvm vm inject-ssh-key web01 --key-file ~/.ssh/id_ed25519.pub",),
+    examples=("girginosvm vm inject-ssh-key web01 --ssh-key ~/.ssh/id_ed25519.pub",),
 )
 class AddSshKeys(Command, frozen=True, kw_only=True):
     """The guest agent appends them to the user's authorized_keys. They do not survive a rebuild."""
 
     vm: VmRef
-    keys: Annotated[str, field("Public keys, as in authorized_keys.", max_length=64 * 1024, file="key-file")]
+    keys: Annotated[
+        str, field("Public keys, as in authorized_keys.", max_length=64 * 1024, file="ssh-key", former_flag="key-file")
+    ]
     user: GuestUser = "root"
 
     def validate(self) -> None:

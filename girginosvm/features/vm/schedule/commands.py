@@ -54,7 +54,7 @@ def _record_author(tx: Tx, schedule: str) -> None:
     levels=(2, 3),
     examples=(
         'girginosvm schedule add web01 --action stop --cron "0 22 * * *"',
-        'girginosvm schedule add web01 --action snapshot --cron "30 3 * * *" --keep 7',
+        'girginosvm schedule add web01 --action snapshot --cron "30 3 * * *" --keep-last 7',
         'girginosvm schedule add web01 --action drill --depth boot --cron "0 4 * * sun"',
     ),
 )
@@ -66,7 +66,14 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
     what: Annotated[Literal["start", "stop", "reboot", "snapshot", "drill"], field("What to do.")]
     cron: Annotated[str, field("Minute, hour, day, month and weekday, as in crontab; UTC.", max_length=100)]
     keep: Annotated[
-        int, field("How many of its snapshots stay; older ones are deleted. 0: seven.", ge=0, le=MAX_SNAPSHOTS - 1)
+        int,
+        field(
+            "How many of its snapshots stay; older ones are deleted. 0: seven.",
+            flag="keep-last",
+            former_flag="keep",
+            ge=0,
+            le=MAX_SNAPSHOTS - 1,
+        ),
     ] = 0
     depth: Annotated[Depth | None, field("What a drill does, as in `ha test`; default: check.", since=2)] = None
 
@@ -77,7 +84,7 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
         row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
         what = self._stored_action(tx, row)
         if self.keep and self.what != "snapshot":
-            raise _invalid("/keep", phrase("--keep is for snapshots only"))
+            raise _invalid("/keep", phrase("--keep-last is for snapshots only"))
         if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
             raise Conflict(
                 "snapshot-unsupported",

@@ -114,7 +114,7 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
     positionals=("name",),
     examples=(
         "girginosvm vm clone web01 web02",
-        "girginosvm vm clone web01 test --snapshot pre-upgrade",
+        "girginosvm vm clone web01 test --from-snapshot pre-upgrade",
         "girginosvm vm clone web01 web03 --node node2 --pool fast",
     ),
 )
@@ -126,7 +126,12 @@ class CloneVm(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     name: Annotated[Name, field("Name of the new VM.")]
-    snapshot: Annotated[str, field("Snapshot to copy; empty: the present state.", max_length=63)] = ""
+    snapshot: Annotated[
+        str,
+        field(
+            "Snapshot to copy; empty: the present state.", flag="from-snapshot", former_flag="snapshot", max_length=63
+        ),
+    ] = ""
     start: Annotated[bool, field("Start the clone.")] = True
     node: Annotated[
         str,

@@ -54,7 +54,7 @@ def supports_snapshots(db: Database, vm: str) -> bool:
 def _require_suitable_disks(tx: Tx, vm: Vm) -> None:
     if not supports_snapshots(tx, vm.id):
         detail = phrase("VM {vm} cannot have snapshots: a disk is on LVM, but in no thin pool", vm=vm.name)
-        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm migrate {vm.name} --to-pool POOL")
+        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm migrate {vm.name} --pool POOL")
 
 
 def _pool_for_memory(tx: Tx, vm: Vm) -> Pool:
@@ -287,7 +287,7 @@ class CreateSnapshot(Command, frozen=True, kw_only=True):
         ),
     ] = ""
     memory: Annotated[bool, field("Also save the memory. The guest is paused while it is written.")] = False
-    note: Annotated[str, field("A note, as free text.", max_length=500)] = ""
+    note: Annotated[str, field("Notes, as free text.", flag="notes", former_flag="note", max_length=500)] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = tasks.get_own_vm(tx, self.vm)

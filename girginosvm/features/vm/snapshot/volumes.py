@@ -99,7 +99,7 @@ def require_on_node(db: Reader | Tx, vm: Vm, snapshot: StoredSnapshot, *, with_m
         raise Conflict("snapshot-elsewhere", detail, hint=f"girginosvm vm snapshot rm {vm.name} --name {snapshot.name}")
     node = nodes.node_name(db, others[0])
     detail = phrase("snapshot {snapshot} is on node {node}; move the VM there first", snapshot=snapshot.name, node=node)
-    raise Conflict("snapshot-elsewhere", detail, hint=f"girginosvm vm migrate {vm.name} --target {node}")
+    raise Conflict("snapshot-elsewhere", detail, hint=f"girginosvm vm migrate {vm.name} --node {node}")
 
 
 def insert_volume(tx: Tx, volume: SnapshotVolume) -> None:

@@ -42,7 +42,7 @@ class StartOrderSet(msgspec.Struct, frozen=True, kw_only=True):
     levels=(4,),
     examples=(
         "girginosvm vm start-order set web01 db01",
-        "girginosvm vm start-order set web01 db01 --ready tcp:5432 --limit 600",
+        "girginosvm vm start-order set web01 db01 --ready tcp:5432 --max-wait 600",
         "girginosvm vm start-order set web01 router --ready running --delay 30",
     ),
 )
@@ -63,7 +63,12 @@ class SetStartOrder(Command, frozen=True, kw_only=True):
     ] = None
     timeout_s: Annotated[
         Annotated[int, msgspec.Meta(ge=1, le=MAX_TIMEOUT_S)] | None,
-        field("Seconds after which the VM starts anyway; at first 300.", flag="limit", unit="seconds"),
+        field(
+            "Seconds after which the VM starts anyway; at first 300.",
+            flag="max-wait",
+            former_flag="limit",
+            unit="seconds",
+        ),
     ] = None
 
     def validate(self) -> None:

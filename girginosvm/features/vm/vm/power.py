@@ -59,32 +59,33 @@ class StartVm(Command, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(1, 2),
-    examples=("girginosvm vm stop web01 --graceful", "girginosvm vm stop web01 --force --after 60"),
+    examples=("girginosvm vm stop web01 --graceful", "girginosvm vm stop web01 --force --force-after 60"),
 )
 class StopVm(Command, frozen=True, kw_only=True):
-    """The guest gets a shutdown request, through its guest agent or ACPI. It may ignore the request; `--force --after
-    60` powers the VM off if it is still running after 60 seconds. Without `--after`, `--force` powers it off
-    immediately. `--force` also cancels a migration. A deletion that waits for an unreachable node is cancelled."""
+    """The guest gets a shutdown request, through its guest agent or ACPI. It may ignore the request; with `--force
+    --force-after 60`, the VM is powered off if it still runs after 60 seconds. `--force` alone powers it off at once,
+    and cancels a migration. A deletion that waits for an unreachable node is cancelled."""
 
     vm: VmRef
     graceful: Annotated[
         bool, field("Send a shutdown request to the guest (default). With --force: power off after 60 seconds.")
     ] = False
-    force: Annotated[bool, field("Power the VM off, immediately or after the time in --after.")] = False
+    force: Annotated[bool, field("Power the VM off, immediately or after the time in --force-after.")] = False
     after_s: Annotated[
         int,
         field(
             "Seconds that the guest has for shutting down before --force powers the VM off.",
             ge=0,
             le=86400,
-            flag="after",
+            flag="force-after",
+            former_flag="after",
         ),
     ] = 0
 
     def validate(self) -> None:
         """Refuse a deadline without ``force``: nothing would happen when it passes."""
         if self.after_s and not self.force:
-            detail = phrase("--after {after_s} has no effect without --force", after_s=self.after_s)
+            detail = phrase("--force-after {after_s} has no effect without --force", after_s=self.after_s)
             raise Invalid("after-without-force", detail, errors=(field_error("/after_s", detail),))
 
     def apply(self, tx: Tx) -> OperationStarted:

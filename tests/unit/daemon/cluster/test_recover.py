@@ -36,7 +36,7 @@ REPORT = Recovery(
     machines_there=[],
     centers=[],
     sentence=recover.confirmation_sentence(["n2"]),
-    command="girginosvm cluster recover --without n2",
+    command="girginosvm cluster recover --lost-node n2",
 )
 
 

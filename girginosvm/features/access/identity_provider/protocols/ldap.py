@@ -65,7 +65,7 @@ async def find_user(settings: ProviderSettings, secret: str, name: str) -> User:
     if entry is not None:
         return User(entry, login)
     if "\\" in name or (at_sign and domain not in settings.domains):
-        raise UnknownUserError(phrase("the search finds no such user, and --domains does not list this domain"))
+        raise UnknownUserError(phrase("the search finds no such user, and --login-domain does not list this domain"))
     raise UnknownUserError(phrase("the search finds no such user below {dn}", dn=settings.base_dn))
 
 

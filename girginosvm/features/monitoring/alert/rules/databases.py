@@ -39,7 +39,8 @@ def _differing(situation: Situation) -> Iterator[Cause]:
                     tables=tables,
                 ),
                 advice=phrase(
-                    "decide which node is right; on each other one: girginosvm cluster replace-database --source NODE"
+                    "decide which node is right; on each other one: girginosvm cluster replace-database "
+                    "--from-node NODE"
                 ),
             )
 

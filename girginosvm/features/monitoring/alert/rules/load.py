@@ -139,7 +139,7 @@ def limit_of(db: Database, rule: str) -> Limit:
 
 
 def _top_command(watched: Watched) -> str:
-    return f"girginosvm vm top --by {watched.figure.removesuffix('_percent').replace('_', '-')}"
+    return f"girginosvm vm top --sort {watched.figure.removesuffix('_percent').replace('_', '-')}"
 
 
 def _advice(watched: Watched, subject: _Subject) -> Message:
@@ -151,7 +151,7 @@ def _advice(watched: Watched, subject: _Subject) -> Message:
     if watched.figure == "steal_percent":
         return phrase("move it to a node that is less busy: girginosvm vm migrate {vm}", vm=reference)
     if watched.figure == "io_wait_percent":
-        return command("girginosvm vm top --by disk")
+        return command("girginosvm vm top --sort disk")
     return phrase("look at the guest's processes, or enlarge the VM: girginosvm vm show {vm}", vm=reference)
 
 

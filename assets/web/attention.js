@@ -227,7 +227,7 @@ function replicaItems() {
     title: t("need.replica", { name: row.name, state: statusText(replicaState(row)).toLocaleLowerCase(language()) }),
     why: replicaText(row),
     text: openText(row.name),
-    address: to("machines", row.id, "disks"),
+    address: to("machines", row.id, "protection", "copies"),
   }));
   if (items.length <= MAX_SEPARATE_VMS) return items;
   return [

@@ -3,6 +3,17 @@
 // Old path and new path. "*" stands for one part, such as the ID of a VM, which the new path takes over.
 const MOVED = [
   // Tabs of a VM
+  ["machines/*/serial", "machines/*/console/serial"],
+  ["machines/*/traffic", "machines/*/graphs/traffic"],
+  ["machines/*/availability", "machines/*/graphs/availability"],
+  ["machines/*/disks", "machines/*/hardware/disks"],
+  ["machines/*/network", "machines/*/hardware/network"],
+  ["machines/*/devices", "machines/*/hardware/devices"],
+  ["machines/*/snapshots", "machines/*/backups/snapshots"],
+  ["machines/*/exports", "machines/*/backups/exports"],
+  ["machines/*/start-order", "machines/*/protection/start-order"],
+  ["machines/*/schedules", "machines/*/protection/schedules"],
+  ["machines/*/history", "machines/*/events"],
 
   // Other pages
   ["backups/key", "backups/settings"],

@@ -148,7 +148,7 @@ def test_disk_is_left_out_of_backups_and_one_disk_is_restored(open_panel: Any, n
     vm = node.create_vm("files")
     for _ in range(2):
         node.finish("POST", f"/v1/vms/{vm}/disks", size_gb=1)
-    page = open_panel(f"#/machines/{vm}/disks", "operator")
+    page = open_panel(f"#/machines/{vm}/hardware/disks", "operator")
     page.get_by_role("button", name="Leave out of backups… Disk 2").click()
     expect(page.locator("dialog pre").first).to_have_text("girginosvm vm disk set files --disk-number 2 --no-backup")
     submit(page)

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.web
 def test_disk_is_moved_to_one_of_the_other_pools(page: Page, node: Node) -> None:
     node.call("POST", "/v1/pools", {"name": "fast", "path": "/srv/fast"})
     vm = create_vm(node, "web01")
-    visit(page, f"machines/{vm}/disks")
+    visit(page, f"machines/{vm}/hardware/disks")
     button(page, "Move… Disk 0").click()
     expect(page.locator("#f-pool")).not_to_contain_text("default")
     page.select_option("#f-pool", "fast")

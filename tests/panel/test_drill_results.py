@@ -31,7 +31,7 @@ def run_drill(daemon, depth, result, reason=None):
 
 def test_results_are_shown_and_a_drill_is_scheduled_and_started(open_page, daemon):
     why = phrase("the copies differ in {size}", size="4 KiB")
-    page = open_page(f"#/machines/{ON_N3}")
+    page = open_page(f"#/machines/{ON_N3}/protection")
     run_drill(daemon, "boot", "passed")
     run_drill(daemon, "compare", "passed")
     run_drill(daemon, "compare", "failed", why)
@@ -40,7 +40,6 @@ def test_results_are_shown_and_a_drill_is_scheduled_and_started(open_page, daemo
     page.get_by_role("button", name="Run drill…").click()
     page.select_option("#f-depth", "switch")
     assert submit(page, "/drills") == {"depth": "switch"}
-    page.goto(f"{daemon.url}#/machines/{ON_N3}/schedules")
     page.get_by_role("button", name="Add schedule…").click()
     page.select_option("#f-action", "drill")
     page.select_option("#f-depth", "boot")

@@ -18,7 +18,7 @@ def test_adopted_vm_is_converted_when_it_is_off_and_then_gets_a_retained_disk(pa
     run(node, "DELETE", f"/v1/vms/{create_vm(node, 'former')}", {"force": True})
     vm = add_unmanaged_domain(node)
     run(node, "POST", f"/v1/vms/{vm}/adopt", {})
-    visit(page, f"machines/{vm}/disks")
+    visit(page, f"machines/{vm}/hardware/disks")
     button(page, "Convert…").click()
     expect(page.locator("dialog")).to_contain_text("must be off")
     expect(page.locator("dialog [type=submit]")).to_be_disabled()
@@ -44,7 +44,7 @@ def test_retained_disk_replaces_the_first_one(page: Page, node: Node) -> None:
         return [disk["path"] for disk in own], [disk["path"] for disk in retained if disk["path"] not in earlier]
 
     own, retained = places()
-    visit(page, f"machines/{vm}/disks")
+    visit(page, f"machines/{vm}/hardware/disks")
     button(page, "Attach retained disk…").click()
     page.locator("dialog [name=replace]").select_option("0")
     expect(page.locator("dialog")).to_contain_text("Its present disk is retained.")

@@ -43,7 +43,7 @@ def test_vm_is_downloaded_and_becomes_an_image(chromium: Browser, tmp_path: Path
             assert download.value.path().stat().st_size == size_bytes
             with tarfile.open(download.value.path()) as tar:
                 assert tar.getnames() == ["web.ovf", "web.mf", "web-disk0.vmdk", "web-disk1.vmdk"]
-            phone = open_panel(f"#/machines/{vm}/exports", "operator", LOOKS[1])
+            phone = open_panel(f"#/machines/{vm}/backups/exports", "operator", LOOKS[1])
             expect(phone.get_by_role("button", name="İndir")).to_be_visible()
             assert check(phone, "export-phone") == []
             press(page, "Delete web.ova")

@@ -114,14 +114,14 @@ def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page:
 def test_page_of_vm_says_that_standby_lacks_uefi_variables(open_page: Any, daemon: Any, locale: str, text: str) -> None:
     vm = add_vm(daemon.engine, 48, "n3", firmware="uefi")
     protect(daemon, vm, "n1")
-    page = open_page(f"#/machines/{vm}", locale=locale)
+    page = open_page(f"#/machines/{vm}/protection", locale=locale)
     expect(page.locator(".failover .facts")).to_contain_text(text)
     daemon.run(ReportUefiVariables(vm=vm, node=node_id("n3"), generation=daemon.generation(vm), digest="0" * 64), "n3")
     expect(page.locator(".failover .facts")).not_to_contain_text("UEFI")
 
 
 def test_failover_of_vm_is_changed_on_its_page(open_page: Any, daemon: Any, sent: SentRequests) -> None:
-    page = open_page(f"#/machines/{ON_N3}")
+    page = open_page(f"#/machines/{ON_N3}/protection")
     for action, verb in (("Pause failover", "pause"), ("Resume failover", "resume"), ("End hold", "unflap")):
         if verb == "unflap":
             daemon.run(ReportHaSettings(node=node_id("n1"), policy=Policy(flap_threshold=1)))
@@ -140,7 +140,7 @@ def test_failover_of_vm_is_changed_on_its_page(open_page: Any, daemon: Any, sent
 
 
 def test_failback_is_set_and_started_on_the_page_of_a_vm(open_page: Any, daemon: Any, sent: SentRequests) -> None:
-    page = open_page(f"#/machines/{ON_N3}")
+    page = open_page(f"#/machines/{ON_N3}/protection")
     confirm(page, "Turn failback on")
     assert sent.last() == ("POST", f"/v1/vms/{ON_N3}/ha/priority", {"failback": True})
     expect(page.get_by_role("button", name="Fail back…")).to_have_count(0)

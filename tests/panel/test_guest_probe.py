@@ -19,7 +19,7 @@ pytestmark = pytest.mark.web
 def test_probe_is_set_and_a_hung_guest_shows_its_hold_and_its_screen(
     open_page: Any, daemon: Any, sent: SentRequests
 ) -> None:
-    page = open_page(f"#/machines/{ON_N1}")
+    page = open_page(f"#/machines/{ON_N1}/protection")
     section, dialog = page.locator(".guest-probe"), page.get_by_role("alertdialog")
     section.get_by_role("button", name="Set probe…").click()
     dialog.get_by_role("combobox").select_option("tcp")

@@ -138,9 +138,9 @@ def test_late_details_show_the_vm_and_tab_chosen_last(open_cold: Any) -> None:
     visit(page, "#/machines/vm-00003")
     expect(page.locator("main")).to_have_text("Loading")
     visit(page, "#/machines/vm-00004")
-    visit(page, "#/machines/vm-00004/disks")
+    visit(page, "#/machines/vm-00004/hardware/disks")
     release(page, held)
-    expect(page.locator(".detail .tab[aria-current]")).to_have_attribute("href", "#/machines/vm-00004/disks")
+    expect(page.locator(".detail .tab[aria-current]")).to_have_attribute("href", "#/machines/vm-00004/hardware")
     page.keyboard.press("Escape")
     expect(page.locator(".detail")).to_have_count(0)
 

@@ -24,7 +24,7 @@ def test_device_is_mapped_given_to_a_vm_and_taken_back(chromium: Browser, start_
     node.call("POST", f"/v1/vms/{vm}/stop", {"force": True})
     node.wait_for(f"/v1/vms/{vm}", lambda reply: reply["state"] == "stopped")
     with panel_sessions(chromium, node) as open_panel:
-        host, guest = open_panel("#/nodes/n1/devices"), open_panel(f"#/machines/{vm}/devices", "operator")
+        host, guest = open_panel("#/nodes/n1/devices"), open_panel(f"#/machines/{vm}/hardware/devices", "operator")
         expect(host.locator("main")).to_contain_text("the host has the disk sda on it")
         host.get_by_role("button", name="Create mapping… 0000:01:10.0").click()
         host.locator("dialog #f-name").fill("fast")

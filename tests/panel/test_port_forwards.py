@@ -16,7 +16,7 @@ node, page = test_networks.node, test_networks.page
 def test_forward_is_added_given_to_another_vm_and_deleted(page: Page, node: Node) -> None:
     vpc = node.call("POST", "/v1/vpcs", {"name": "inner", "cidr": "10.9.0.0/24"})["network"]
     app, _ = (node.call("POST", "/v1/vms", {"name": name, "image": "tiny", "network": vpc}) for name in ("app", "db"))
-    page.goto(f"#/machines/{app['vm']}/network")
+    page.goto(f"#/machines/{app['vm']}/hardware/network")
     press(page, "Forward a port…")
     page.get_by_label("Port on the nodes").fill("22")
     press(page, "Forward port")

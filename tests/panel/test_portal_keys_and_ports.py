@@ -161,7 +161,7 @@ def test_administrator_offers_ports_and_forwards_a_range(chromium: Browser, node
         page.locator("dialog").get_by_role("button", name="Withdraw", exact=True).click()
         expect(page.locator("main")).not_to_contain_text("12000-12999")
 
-        page.goto(f"{base}#/machines/{vm}/network")
+        page.goto(f"{base}#/machines/{vm}/hardware/network")
         press(page, "Forward a port…")
         page.get_by_label("Port on the nodes").fill("3000")
         page.get_by_label("Number of ports").fill("10")

@@ -87,9 +87,9 @@ def test_every_link_of_a_team_leads_to_a_page_that_works(open_panel: OpenPanel, 
 def test_every_dialog_of_a_vm_opens_without_closed_fields(open_panel: OpenPanel, node: BackupNode) -> None:
     vm = node.call("GET", "/v1/vms/shop-web")["id"]
     page, fields = open_panel(f"#/machines/{vm}", "team"), set()
-    for tab in ("disks", "network", "snapshots", "backups", "schedules"):
+    for tab in ("hardware", "backups", "protection"):
         visit(page, f"#/machines/{vm}/{tab}")
-        buttons = page.locator("main" if tab == "disks" else ".detail-body").locator("button:visible", has_text="…")
+        buttons = page.locator("main" if tab == "hardware" else ".detail-body").locator("button:visible", has_text="…")
         expect(buttons.first).to_be_visible()
         for button in buttons.all():
             button.click()
@@ -132,7 +132,7 @@ def test_team_attaches_and_deletes_its_retained_disks(open_panel: OpenPanel, nod
     expect(page.locator("#f-node")).to_have_value(node.call("GET", "/v1/nodes")["items"][0]["name"])
     press(page, "Create back")
     expect(page.locator("h1")).to_contain_text("Running", timeout=60_000)
-    visit(page, "#/machines/back/disks")
+    visit(page, "#/machines/back/hardware/disks")
     press(page, "Attach")
     submit(page)
     node.wait_for("/v1/disks?filter=vm=shop-old", lambda answer: not answer["items"])

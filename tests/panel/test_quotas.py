@@ -44,7 +44,7 @@ def open_panel(chromium: Browser, node: Node) -> Iterator[OpenPanel]:
 
 
 def open_traffic(open_panel: OpenPanel, node: Node, look: tuple[int, str, str] = LOOKS[0]) -> Page:
-    page = open_panel(f"#/machines/{node.call('GET', '/v1/vms/web')['id']}/traffic", look=look)
+    page = open_panel(f"#/machines/{node.call('GET', '/v1/vms/web')['id']}/graphs/traffic", look=look)
     expect(page.locator(".traffic")).to_contain_text("15")
     return page
 
@@ -105,7 +105,7 @@ def test_availability_is_shown_and_saved(open_panel: OpenPanel, node: Node, look
     for request in ("stop", "start"):
         run_operation(node, "POST", f"/v1/vms/web/{request}", {})
     statement = node.call("GET", "/v1/vms/web/availability")
-    for name, address in (("vm", f"machines/{statement['vms'][0]['vm']}/availability"), ("customer", "customers/acme")):
+    for name, address in (("vm", f"machines/{statement['vms'][0]['vm']}/graphs/availability"), ("customer", "customers/acme")):
         page = open_panel(f"#/{address}", look=look)
         expect(page.locator(".availability .lines > li")).to_have_count(len(statement["interruptions"]))
         with page.expect_download() as download:

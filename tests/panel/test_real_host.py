@@ -111,6 +111,7 @@ def test_vm_lifecycle_on_real_qemu(
     sign_in_first_time(page, product)
     create(page, "web01")
     page.wait_for_selector("#detail .badge.run:has-text('Running')", timeout=BOOT_MS)
+    page.get_by_role("link", name="Console", exact=True).click()
     page.get_by_role("link", name="Serial log").click()
     page.wait_for_selector(".serial:has-text('TINY READY web01')", timeout=BOOT_MS)
     use_cd_drive(page, product, tmp_path)

@@ -49,12 +49,12 @@ def test_list_has_a_line_for_each_vm_with_those_that_need_attention_first(open_p
 
 
 def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: Any, sent: SentRequests) -> None:
-    page = open_page(f"#/machines/{ON_N1}/disks")
-    page.get_by_role("button", name="Replicate disks…").click()
+    page = open_page(f"#/machines/{ON_N1}/protection")
+    page.get_by_role("button", name="Protect on a chosen node…").click()
     dialog = page.get_by_role("alertdialog")
     dialog.get_by_label("Node").select_option("n3")
     expect(dialog).to_contain_text("--target n3")
-    dialog.get_by_role("button", name="Replicate disks").click()
+    dialog.get_by_role("button", name="Protect").click()
     expect(dialog).to_have_count(0)
     assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
     complete_replication(daemon, ON_N1, "n1", "n3")
@@ -68,7 +68,7 @@ def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: A
 
 def test_disks_of_a_replicated_vm_can_be_changed(open_page: Any, daemon: Any) -> None:
     daemon.replicate(ON_N1, "n2")
-    page = open_page(f"#/machines/{ON_N1}/disks")
+    page = open_page(f"#/machines/{ON_N1}/protection")
     expect(page.locator(".replicas")).to_be_visible()
     expect(page.get_by_role("button", name=re.compile("^Enlarge"))).to_be_enabled()
     expect(page.get_by_role("button", name=re.compile("^Add disk"))).to_be_enabled()
@@ -80,7 +80,7 @@ def test_vms_being_replicated_are_not_called_in_sync(open_page: Any, daemon: Any
     daemon.context.progress[ON_N1] = 30
     for node in ("n1", "n2"):
         daemon.report_copy(ON_N1, node)
-    page = open_page(f"#/machines/{ON_N1}/disks")
+    page = open_page(f"#/machines/{ON_N1}/protection")
     expect(page.locator(".replicas .status-note")).to_contain_text("Being prepared")
     expect(page.locator(".replicas .status-note")).to_contain_text("30 %")
 
@@ -128,7 +128,7 @@ def test_stopped_vm_is_moved_to_its_standby_node(
 def test_node_without_quorum_does_not_offer_to_run_vms_of_others(open_page: Any, daemon: Any) -> None:
     """It reaches no other node, so theirs may well be running."""
     daemon.replicate(ON_N3, "n1")
-    page = open_page(f"#/machines/{ON_N3}/disks")
+    page = open_page(f"#/machines/{ON_N3}/protection")
     daemon.set_unreachable("n2", "n3")
     expect(page.locator(".replicas .status-note")).to_contain_text("Unknown")
     expect(page.get_by_role("button", name=re.compile("Run on"))).to_have_count(0)
@@ -137,7 +137,7 @@ def test_node_without_quorum_does_not_offer_to_run_vms_of_others(open_page: Any,
 def test_outdated_copy_is_not_offered(open_page: Any, daemon: Any) -> None:
     daemon.replicate(ON_N3, "n2", disk="outdated", connection="connecting")
     daemon.set_unreachable("n3")
-    page = open_page(f"#/machines/{ON_N3}/disks")
+    page = open_page(f"#/machines/{ON_N3}/protection")
     expect(page.locator(".replicas")).to_contain_text("No other copy can be used now.")
     expect(page.get_by_role("button", name=re.compile("Run on"))).to_have_count(0)
 
@@ -145,7 +145,7 @@ def test_outdated_copy_is_not_offered(open_page: Any, daemon: Any) -> None:
 def test_copy_that_the_vm_uses_cannot_be_overwritten(open_page: Any, daemon: Any, sent: SentRequests) -> None:
     daemon.replicate(ON_N1, "n2", both={"connection": "off", "changed_bytes": 64 * MIB})
     name = "shop-web-00000"
-    page = open_page(f"#/machines/{ON_N1}/disks")
+    page = open_page(f"#/machines/{ON_N1}/protection")
     page.get_by_role("button", name="Choose a copy…").click()
     dialog = page.get_by_role("alertdialog")
     expect(dialog.get_by_role("radio", name="n1")).to_be_disabled()
@@ -169,7 +169,7 @@ def test_pages_and_dialogs_are_accessible(open_page: Any, daemon: Any, width: in
     expect(page.locator("tr .state.fault")).to_have_count(2)
     violations = check(page, f"replicas-{look}")
     for name, vm in (("discard", ON_N1), ("takeover", ON_N3)):
-        page.goto(page.url.partition("#")[0] + f"#/machines/{vm}/disks")
+        page.goto(page.url.partition("#")[0] + f"#/machines/{vm}/protection")
         page.wait_for_selector(".replicas .btn.primary")
         violations += check(page, f"replicas-{name}-{look}")
         page.locator(".replicas .btn.primary").click()
@@ -182,7 +182,7 @@ def test_standby_node_is_changed_and_the_replaced_copy_does_not_count(
     open_page: Any, daemon: Any, sent: SentRequests
 ) -> None:
     daemon.replicate(ON_N1, "n2")
-    page = open_page(f"#/machines/{ON_N1}/disks")
+    page = open_page(f"#/machines/{ON_N1}/protection")
     page.get_by_role("button", name="Change standby node…").click()
     dialog = page.get_by_role("alertdialog")
     expect(dialog.get_by_label("Node").locator("option").first).to_have_text("n3")

@@ -215,15 +215,15 @@ def test_migration_says_whether_disks_are_copied(panel: Panel, vm: str) -> None:
 def test_retained_disk_of_another_node_is_attached(nodes: Nodes, panel: Panel, vm: str) -> None:
     old = finish(nodes, "/v1/vms", name="old", image="tiny", memory_mb=64, node="n1", pool="ceph")["vm"]
     wait_for_end(nodes["n1"], nodes["n1"].call("DELETE", f"/v1/vms/{old}", {"force": True}))
-    page = panel.go(f"machines/{vm}/disks")
+    page = panel.go(f"machines/{vm}/hardware/disks")
     press(page, "Attach")
     submit(page)
     expect(page.get_by_role("heading", name="Disk 1")).to_be_visible()
 
 
 def test_vm_gets_a_standby_node_and_is_taken_over_by_hand(nodes: Nodes, panel: Panel, vm: str) -> None:
-    page = panel.go(f"machines/{vm}/disks")
-    panel.open_dialog("standby", "Add standby node…", "Standby düğüm ekle…")
+    page = panel.go(f"machines/{vm}/protection")
+    panel.open_dialog("standby", "Protect on a chosen node…", "Seçilen düğümle korumaya al…")
     page.select_option("dialog [name=target]", "n1")
     submit(page)
     panel.go(f"replicas/{vm}")

@@ -20,7 +20,7 @@ def test_order_is_set_shown_in_both_directions_skipped_and_removed(chromium: Bro
     node.upload_image("tiny", create_qcow2(node.root / "tiny.qcow2"))
     web, db = (run_vm(nodes, name=name) for name in ("web", "db"))
     with panel_sessions(chromium, node) as open_panel:
-        page = open_panel(f"#/machines/{web}/start-order", "operator")
+        page = open_panel(f"#/machines/{web}/protection/start-order", "operator")
         main = page.locator("main")
         press(page, "Add a VM…")
         page.get_by_label("VM to wait for").select_option(label="db")
@@ -44,7 +44,7 @@ def test_order_is_set_shown_in_both_directions_skipped_and_removed(chromium: Bro
         page.get_by_role("button", name="Start", exact=True).click()
         expect(page.locator("h1")).to_contain_text("Running", timeout=60_000)
 
-        page.get_by_role("link", name="Start order").click()
+        page.locator(".tabs").get_by_role("link", name="Protection").click()
         main.get_by_role("link", name="db", exact=True).click()
         page.get_by_role("button", name="Remove… web").click()
         submit(page)

@@ -72,7 +72,7 @@ def test_older_operations_and_older_events_of_a_vm_are_reached(page: Page, busy_
     expect(page.locator(".views .tab").first).to_have_text("All200+")
     page.get_by_role("searchbox").fill("Create app-4")
     expect(rows(page)).to_have_text([re.compile("Create app-4")])
-    visit(page, f"machines/{busy_vm}/history")
+    visit(page, f"machines/{busy_vm}/events")
     button(page, "Load older").click()
     expect(page.locator("#detail .log")).to_contain_text("busy was created")
     expect(button(page, "Load older")).to_have_count(0)
@@ -110,7 +110,7 @@ def test_provisioned_and_measured_memory_have_their_own_names(page: Page, node: 
 def test_disk_of_vm_with_snapshot_is_enlarged(page: Page, node: Node) -> None:
     vm = create_vm(node, "growing")
     run(node, "POST", f"/v1/vms/{vm}/snapshots", {})
-    visit(page, f"machines/{vm}/disks")
+    visit(page, f"machines/{vm}/hardware/disks")
     expect(page.locator("#detail")).to_contain_text("The VM has snapshots")
     expect(button(page, "Add disk…")).to_be_enabled()
     button(page, "Enlarge… Disk 0").click()
@@ -122,7 +122,7 @@ def test_disk_of_vm_with_snapshot_is_enlarged(page: Page, node: Node) -> None:
 def test_refusal_in_a_dialog_links_to_the_snapshots(page: Page, node: Node) -> None:
     vm = create_vm(node, "snapped")
     run(node, "POST", f"/v1/vms/{vm}/snapshots", {"name": "one"})
-    visit(page, f"machines/{vm}/snapshots")
+    visit(page, f"machines/{vm}/backups/snapshots")
     button(page, "Create snapshot…").click()
     page.fill("#f-name", "one")
     page.locator("dialog [type=submit]").click()
@@ -132,7 +132,7 @@ def test_refusal_in_a_dialog_links_to_the_snapshots(page: Page, node: Node) -> N
 
 
 def test_fields_state_their_own_rule(page: Page, turkish_page: Page, busy_vm: str) -> None:
-    visit(page, f"machines/{busy_vm}/snapshots")
+    visit(page, f"machines/{busy_vm}/backups/snapshots")
     button(page, "Create snapshot…").click()
     page.fill("#f-name", "Before Upgrade")
     page.keyboard.press("Tab")

@@ -112,7 +112,7 @@ def test_values_inside_events_are_turkish(open_page: Any, daemon: Any) -> None:
         "n1 düğümünde kümeye ait olmayan web01 sanal makinesi bulundu (çalışıyor)",
     ):
         expect(page.locator("main")).to_contain_text(text)
-    page.evaluate("location.hash = '#/machines/vm-00000/history'")
+    page.evaluate("location.hash = '#/machines/vm-00000/events'")
     expect(page.locator("#detail")).to_contain_text("artık çalışıyor (başlatıldı)")
 
 

@@ -155,7 +155,7 @@ def test_settings_form_has_present_values_and_sends_only_changes(page: Page, nod
 
 
 def test_disk_is_added_enlarged_and_removed(page: Page, node: Node) -> None:
-    visit(page, f"machines/{create_vm(node, 'disk01')}/disks")
+    visit(page, f"machines/{create_vm(node, 'disk01')}/hardware/disks")
     button(page, "Add disk…").click()
     page.fill("#f-size_gb", "2")
     submit(page, "The disk was added")
@@ -175,7 +175,7 @@ def test_disk_is_added_enlarged_and_removed(page: Page, node: Node) -> None:
 
 
 def test_snapshot_is_created_reverted_and_deleted(page: Page, node: Node) -> None:
-    visit(page, f"machines/{create_vm(node, 'snap01')}/snapshots")
+    visit(page, f"machines/{create_vm(node, 'snap01')}/backups/snapshots")
     button(page, "Create snapshot…").click()
     page.fill("#f-name", "before")
     page.fill("#f-note", MARKUP)
@@ -191,7 +191,7 @@ def test_snapshot_is_created_reverted_and_deleted(page: Page, node: Node) -> Non
 
 
 def test_schedule_is_added_and_deleted(page: Page, node: Node) -> None:
-    visit(page, f"machines/{create_vm(node, 'plan01')}/schedules")
+    visit(page, f"machines/{create_vm(node, 'plan01')}/protection/schedules")
     button(page, "Add schedule…").click()
     page.select_option("#f-action", "stop")
     page.select_option("#f-repeat", "cron")
@@ -360,12 +360,12 @@ def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: N
     details = node.call("GET", f"/v1/vms/{vm}") | {"adopted": True}
     details["nics"][0]["address"] = ""  # the cluster assigns none to an adopted VM
     page.route(f"**/v1/vms/{vm}", lambda route: route.fulfill(json=details))
-    for tab in ("disks", "network", "snapshots"):
+    for tab in ("hardware", "backups"):
         visit(page, f"machines/{vm}/{tab}")
         expect(page.locator("#detail [aria-current]")).to_have_text(tab.title())
         expect(page.locator(".detail-body")).to_contain_text("This VM was adopted")
         expect(page.locator(".detail-body").get_by_role("button", name="…")).to_have_text(
-            ["Convert…"] * (tab == "disks")
+            ["Convert…"] * (tab == "hardware")
         )
     button(page, "Edit…").click()
     expect(page.locator("dialog .row > label")).to_have_text(
@@ -375,7 +375,7 @@ def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: N
 
 
 def test_viewer_gets_no_console_selection_or_buttons(open_page: Any) -> None:
-    page = open_page("#/machines/vm-00037/disks", user="viewer")
+    page = open_page("#/machines/vm-00037/hardware/disks", user="viewer")
     expect(page.get_by_role("heading", name="Disk 0")).to_be_visible()
     expect(page.get_by_role("link", name="Console")).to_have_count(0)
     expect(page.locator(".k-select, #detail [data-write]")).to_have_count(0)

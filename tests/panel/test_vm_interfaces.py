@@ -14,7 +14,7 @@ pytestmark = pytest.mark.web
 
 def test_address_is_added_and_removed_and_mac_address_is_changed(page: Page, node: Node) -> None:
     vm = create_vm(node, "web01")
-    visit(page, f"machines/{vm}/network")
+    visit(page, f"machines/{vm}/hardware/network")
     button(page, "Add address… Network interface 0").click()
     submit(page, "The interface of web01 was changed.")
     (address,) = node.call("GET", f"/v1/vms/{vm}")["nics"][0]["secondary_addresses"]
@@ -34,7 +34,7 @@ def test_address_is_added_and_removed_and_mac_address_is_changed(page: Page, nod
 def test_interface_becomes_a_disconnected_trunk_and_an_ordinary_one_again(page: Page, node: Node) -> None:
     node.call("POST", "/v1/networks", {"name": "lan", "bridge": "br-lan", "kind": "bridge"})
     vm = create_vm(node, "router", network="lan")
-    visit(page, f"machines/{vm}/network")
+    visit(page, f"machines/{vm}/hardware/network")
     for is_connected, vlans in ((False, "10,20-29"), (True, "")):
         button(page, "Change… Network interface 0").click()
         page.locator("dialog [name=connected]").set_checked(is_connected)

@@ -58,7 +58,7 @@ def test_list_opens_the_page_and_gets_its_filter_and_row_back(page: Page, web: s
     page.locator("#detail").evaluate("page => { page.scrollTop = page.scrollHeight; }")
     before = tabs.evaluate_all(places)
     assert len({y for _, y in before}) == 1
-    for name in ("Firewall", "Export", "Disks"):
+    for name in ("Firewall", "Backups", "Hardware"):
         tabs.filter(has_text=name).click()
         expect(page.locator("#detail [aria-current]")).to_have_text(name)
         assert tabs.evaluate_all(places) == before
@@ -84,21 +84,21 @@ def test_summary_has_load_addresses_and_protection(page: Page, node: Node, web: 
     expect(page.locator(".detail-body")).not_to_contain_text(re.compile("TPM|Running"))
 
     tiles = page.locator(".vm-protection .vm-tile")
-    expect(tiles).to_contain_text(["OnWeb: TCP 80, 443", "SnapshotsNone", "No policy", "High availabilityOff"])
+    expect(tiles).to_contain_text(["WebTCP 80, 443", "ProtectionNot protected", "No policy", "SnapshotsNone"])
     run(node, "POST", f"/v1/vms/{web}/snapshots", {"name": "first"})
     tiles.filter(has_text="Snapshots1Newest").click()
     expect(page.locator(".loaded-list li")).to_contain_text("first")
 
 
 def test_network_tab_has_what_an_installer_asks_for(page: Page, node: Node, web: str) -> None:
-    visit(page, f"machines/{web}/network")
-    facts = page.locator("#detail .facts").first
+    visit(page, f"machines/{web}/hardware/network")
+    facts = page.locator("[data-section=network] .facts").first
     expect(facts).to_contain_text("Address10.91.0.7Prefix/22 · netmask 255.255.252.0Gateway10.91.0.1")
     expect(facts).to_contain_text("IPv6 prefix/64IPv6 gateway2001:db8:1::1DNS servers10.91.0.53DHCPOff")
 
     routed = {"name": "routed", "kind": "routed", "bridge": "br-routed", "cidr6": "2001:db8:2::/56"}
     node.call("POST", "/v1/networks", {**routed, "addresses": ["192.0.2.9"]})
-    visit(page, f"machines/{create_vm(node, 'routed', network='routed', node='n1')}/network")
+    visit(page, f"machines/{create_vm(node, 'routed', network='routed', node='n1')}/hardware/network")
     expect(facts).to_contain_text("Address192.0.2.9Prefix/32 · netmask 255.255.255.255Gateway169.254.0.1")
     expect(facts).to_contain_text("IPv6 address2001:db8:2:1::1IPv6 prefix/64IPv6 gatewayfe80::1")
 
@@ -165,7 +165,7 @@ def test_schedule_is_entered_in_local_time_and_warns_of_daylight_saving(open_pan
     page = open_panel("#/overview", "operator")
     page.context.new_cdp_session(page).send("Emulation.setTimezoneOverride", {"timezoneId": "Europe/Berlin"})
     page.clock.set_fixed_time(datetime(2027, 1, 13, 12, tzinfo=UTC))
-    visit(page, f"machines/{web}/schedules")
+    visit(page, f"machines/{web}/protection/schedules")
     button(page, "Add schedule…").click()
     line = page.locator("dialog pre").first
     expect(line).to_contain_text("--cron '0 2 * * *'")
@@ -190,11 +190,11 @@ def test_protected_vm_is_not_offered_for_deletion_from_a_row_of_the_list(page: P
 
 
 def test_address_with_a_name_leads_to_the_page_of_the_id(open_panel: OpenPanel, web: str) -> None:
-    expect(open_panel("#/machines/web/snapshots", "viewer")).to_have_url(re.compile(f"#/machines/{web}/snapshots$"))
+    expect(open_panel("#/machines/web/backups/snapshots", "viewer")).to_have_url(re.compile(f"#/machines/{web}/backups/snapshots$"))
 
 
 def test_dialog_stays_if_an_error_moves_its_button_during_the_click(open_panel: OpenPanel, web: str) -> None:
-    page = open_panel(f"#/machines/{web}/snapshots", "operator")
+    page = open_panel(f"#/machines/{web}/backups/snapshots", "operator")
     page.get_by_role("button", name="Create snapshot…").click()
     page.fill("dialog [name=name]", "Before Upgrade")
     page.locator("dialog [type=submit]").click(delay=50)

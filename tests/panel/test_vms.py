@@ -24,10 +24,10 @@ PAGES = {
     "grid-found": "#/machines?view=grid&show=attention&q=vpn-000",
     "machines": "#/machines?view=table",
     "machine": "#/machines/vm-00003",
-    "serial": "#/machines/vm-00003/serial",
-    "disks": "#/machines/vm-00003/disks",
-    "nics": "#/machines/vm-00003/network",
-    "history": "#/machines/vm-00004/history",
+    "serial": "#/machines/vm-00003/console/serial",
+    "disks": "#/machines/vm-00003/hardware/disks",
+    "nics": "#/machines/vm-00003/hardware/network",
+    "history": "#/machines/vm-00004/events",
     "failed": "#/machines/vm-00015",
     "create": "#/machines/new",
     "nodes": "#/nodes",
@@ -205,11 +205,11 @@ def test_change_in_daemon_is_shown_and_highlighted_once(open_page: Any, daemon: 
 
 def test_serial_output_is_live_and_without_control_sequences(open_page: Any, daemon: Any) -> None:
     daemon.write_serial_log("vm-00003")
-    page = open_page("#/machines/vm-00003/serial")
+    page = open_page("#/machines/vm-00003/console/serial")
     page.wait_for_selector(".serial:has-text('Started sshd')")
     assert "\x1b" not in page.locator(".serial").inner_text()
     assert "[  OK  ] Started sshd" in page.locator(".serial").inner_text()
-    page.goto(page.url.partition("#")[0] + "#/machines/vm-00004/serial")
+    page.goto(page.url.partition("#")[0] + "#/machines/vm-00004/console/serial")
     expect(page.locator(".serial")).to_have_attribute(
         "data-empty", re.compile("node n2, which has the VM, is unreachable")
     )

@@ -23,19 +23,19 @@ const PAGES = [
   [/^plan list$/, "plans"],
   [/^(user|token) list$/, "settings"],
 ];
-// Commands about one VM, and its tab that does the same.
+// Commands about one VM, and the tab and section of its page that do the same.
 const VM_TABS = [
-  [/^vm snapshot (?:rm|list) (\S+)/, "snapshots"],
-  [/^ha unprepare (\S+)$/, "disks"],
+  [/^vm snapshot (?:rm|list) (\S+)/, "backups", "snapshots"],
+  [/^ha (?:unprepare|unprotect) (\S+)$/, "protection"],
 ];
 
 /** [text, address] of the page that does what a command does, or nothing. */
 function pageOf(words) {
   const page = PAGES.find(([pattern]) => pattern.test(words))?.[1];
   if (page) return [t(`place.${page}`), to(page)];
-  const [pattern, tab] = VM_TABS.find(([candidate]) => candidate.test(words)) ?? [];
-  const vms = tab ? [...rowsOf("vms").values()].filter((vm) => vm.name === pattern.exec(words)[1]) : [];
-  return vms.length === 1 ? [t(`tab.${tab}`), to("machines", vms[0].id, tab)] : null;
+  const [pattern, ...place] = VM_TABS.find(([candidate]) => candidate.test(words)) ?? [];
+  const vms = pattern ? [...rowsOf("vms").values()].filter((vm) => vm.name === pattern.exec(words)[1]) : [];
+  return vms.length === 1 ? [t(`tab.${place.at(-1)}`), to("machines", vms[0].id, ...place)] : null;
 }
 
 function commandElement(command) {

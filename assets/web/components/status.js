@@ -12,6 +12,7 @@ const STATUS_KINDS = {
   healthy: "ok",
   active: "ok",
   stopped: "stop",
+  suspended: "stop",
   foreign: "stop",
   disabled: "stop",
   revoked: "stop",
@@ -100,7 +101,7 @@ export const isStale = (vm) => stream.disconnectedAt > 0 || isOnUnreachableNode(
 export const isWaiting = (vm) => isOnUnreachableNode(vm) && Boolean(vm.pending?.waits_for);
 
 /** The state of a VM. That of an unmanaged VM is `foreign`, and its reason says whether it runs. */
-const powerState = (vm) => (vm.ours === false ? vm.state_reason : vm.state);
+const powerState = (vm) => (vm.ours === false ? vm.state_reason : vm.suspended && vm.state === "stopped" ? "suspended" : vm.state);
 
 /** The state to show. For libvirt, a guest that waits for its storage is running. */
 const shownState = (vm) => (vm.waits_for_storage && vm.state === "running" && !isStale(vm) ? "storage-wait" : powerState(vm));

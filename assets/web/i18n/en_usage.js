@@ -67,7 +67,7 @@ export default {
   "order-remove.say": "The VM loses its extra addresses. It keeps the size of its disk and the backups that it has.",
   "order-remove.do": "Remove order",
   "orders": "Orders beyond the plan",
-  "orders.none": "No VM has more than its plan. To add something, choose “Order…” in the menu of a VM.",
+  "orders.none": "No VM has more than its plan. To add something, choose “Extras beyond the plan…” in the menu of a customer's VM.",
   "orders.more": "There are more. The command line lists all of them.",
   "usage": "Usage",
   "usage.month": "Month",

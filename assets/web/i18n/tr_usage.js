@@ -67,7 +67,7 @@ export default {
   "order-remove.say": "Sanal makine ek adreslerini kaybeder. Diskinin boyutu ve mevcut yedekleri kalır.",
   "order-remove.do": "Siparişi kaldır",
   "orders": "Plana ek siparişler",
-  "orders.none": "Planından fazlasını alan sanal makine yok. Eklemek için bir sanal makinenin menüsünden “Sipariş…” seçin.",
+  "orders.none": "Planından fazlasını alan sanal makine yok. Eklemek için müşterinin sanal makinesinin menüsünden “Plana ek kaynaklar…” seçin.",
   "orders.more": "Daha fazlası var. Tümünü komut satırı listeler.",
   "usage": "Kullanım",
   "usage.month": "Ay",

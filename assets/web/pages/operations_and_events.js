@@ -45,7 +45,7 @@ const exactTime = (text) => [dateTime(text), " · ", time(text)];
 const PAGES = {
   vm: ["vms", "machines"],
   firewall: ["vms", "machines", "firewall"],
-  address: ["vms", "machines", "network"],
+  address: ["vms", "machines", "hardware", "network"],
   image: ["images", "images"],
   network: ["networks", "network"],
 };

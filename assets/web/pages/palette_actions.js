@@ -3,11 +3,12 @@ import { icon } from "../components/dom.js";
 import { hasAllWords } from "../components/frame/search_words.js";
 import { t } from "../i18n.js";
 import { isAllowed, isAllowedEverywhere } from "../permissions.js";
-import { go, to } from "../router.js";
+import { go } from "../router.js";
 import { rowsOf } from "../store.js";
 import { canRecover, recoverVm } from "./incident/recovery.js";
 import { nodeActions } from "./node/node_actions.js";
 import { adopt, canStart, migrate, powerOff, reboot, shutDown, start } from "./vm/vm_actions.js";
+import { vmAddress } from "./vm/vm_navigation.js";
 import { changeSettings, cloneVm } from "./vm/vm_settings.js";
 import { createSnapshot } from "./vm/vm_snapshots.js";
 
@@ -28,20 +29,25 @@ const VM_ACTIONS = [
   ["clone", "copy", "vm.create", "clone", cloneVm, (vm) => isSettled(vm)],
   ["vm-set", "settings", "vm.change", "edit resize rename", changeSettings, (vm) => isSettled(vm)],
 ];
-// The tabs of a VM, with their icons and permissions.
+// The tabs and sections of a VM's page, with their icons and permissions.
 const VM_TABS = [
   ["console", "console", "vm.console"],
   ["serial", "console", "vm.console"],
   ["graphs", "overview"],
+  ["traffic", "network"],
+  ["availability", "overview"],
+  ["hardware", "nodes"],
   ["disks", "storage"],
   ["network", "network"],
   ["firewall", "network"],
   ["snapshots", "copy"],
   ["backups", "backups"],
+  ["exports", "down"],
+  ["protection", "replicas"],
   ["schedules", "operations"],
   ["devices", "nodes"],
   ["start-order", "operations"],
-  ["history", "events"],
+  ["events", "events"],
 ];
 
 const isSettled = (vm) => ["running", "stopped"].includes(vm.state);
@@ -57,7 +63,7 @@ function vmActions() {
       permission,
       text: t(`tab.${name}`),
       words: name,
-      run: (vm) => go(to("machines", vm.id, name)),
+      run: (vm) => go(vmAddress(vm.id, name)),
       isPossible: () => true,
       needsName: permission === undefined, // "backups" alone means the page of all backups
     };

@@ -1,4 +1,4 @@
-// The tab Backups of a VM.
+// The backups of a VM, on its page.
 import { h } from "../../components/dom.js";
 import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
@@ -42,7 +42,7 @@ const backupLine = (backup) =>
   );
 
 /** `currentVm()`: the VM as it is now. The newest backup comes first. */
-export function backupsTab(id, currentVm) {
+export function backupsSection(id, currentVm) {
   let subjects = [id]; // of a verification, the subject is a backup
   const work = runningWork(
     ({ kind, subject_id: subject }) => KINDS.includes(kind) && subjects.includes(subject.split("/")[0]),

@@ -114,5 +114,5 @@ export function takeoverLink(vm) {
   const targets = sharedTargets(protectionOf(vm));
   const node = row ? takeoverNode(row) : (targets.find((name) => name === protectionOf(vm).standby) ?? targets[0]);
   if (node && wouldRestart(vm)) return ` ${t("takeover.automatic", { node })}`;
-  return node && [" ", h("a", { class: "link", href: to("machines", vm.id, "disks") }, t("takeover.link", { node }))];
+  return node && [" ", h("a", { class: "link", href: to("machines", vm.id, "protection", "copies") }, t("takeover.link", { node }))];
 }

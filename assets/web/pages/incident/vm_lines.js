@@ -46,7 +46,7 @@ function stepLine(vm) {
 function button(vm) {
   if (!["promote", "take-over", "restore", "recover"].includes(vm.step)) return [];
   if (["promote", "take-over"].includes(vm.step) && !isAllowed(RECOVER_PERMISSION) && isAllowed("ha.promote"))
-    return h("a", { class: "btn compact", href: to("machines", vm.id, "disks") }, t("takeover.link", { node: vm.target }));
+    return h("a", { class: "btn compact", href: to("machines", vm.id, "protection", "copies") }, t("takeover.link", { node: vm.target }));
   const props = { type: "button", class: "btn compact", "aria-label": `${t("recover")} ${vm.name}`, "data-key": vm.id };
   return writeButton(h("button", { ...props, onclick: () => recoverVm(vm) }, t("recover")), RECOVER_PERMISSION);
 }

@@ -74,7 +74,7 @@ function deviceLine(device) {
   );
   const use = [
     stateMark(SHAPES[state], t(`passthrough.state.${state}`)),
-    device.vm && [" · ", h("a", { class: "link", href: to("machines", device.vm_id, "devices") }, device.vm)],
+    device.vm && [" · ", h("a", { class: "link", href: to("machines", device.vm_id, "hardware", "devices") }, device.vm)],
     reason && ` · ${translateMessage(device.reason_message) ?? reason}`,
   ];
   return h(

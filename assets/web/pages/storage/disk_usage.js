@@ -10,7 +10,7 @@ import { storageLinks } from "./storage_links.js";
 const kindText = (kind) => t(`across.kind.${kind}`);
 const diskText = (disk) => (disk.vm_id ? t(`across.numbered.${disk.kind}`, { n: disk.number }) : kindText(disk.kind));
 const diskCell = (disk) => h("span", { title: disk.path }, diskText(disk));
-const address = (disk) => (disk.vm_id ? to("machines", disk.vm_id, "disks") : to("storage", "kept"));
+const address = (disk) => (disk.vm_id ? to("machines", disk.vm_id, "hardware", "disks") : to("storage", "kept"));
 const share = (disk) => disk.used_bytes / (disk.size_bytes || 1);
 const usedText = (disk) => (disk.used_bytes === null ? t("state.unknown") : bytes(disk.used_bytes));
 

@@ -15,8 +15,7 @@ await loadTexts("usage");
 function periods(title, rows) {
   const cells = (row) => [periodName(row.period), bytes(row.received_bytes), bytes(row.sent_bytes)];
   const titles = [t("traffic.period"), t("usage.col.received"), t("usage.col.sent")];
-  const head = h("div", { class: "section-head" }, h("h3", {}, title));
-  return h("section", { class: "section" }, head, figures(title, titles, rows.toReversed().map(cells)));
+  return h("section", {}, h("h4", {}, title), figures(title, titles, rows.toReversed().map(cells)));
 }
 
 function volumeBar({ month, counted_bytes: counted, volume_bytes: volume, volume_from: from, volume_renews: renews }) {

@@ -1,4 +1,4 @@
-// The snapshots and the schedules of all VMs. A row leads to the tab of its VM.
+// The snapshots and the schedules of all VMs. A row leads to that section of its VM's page.
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
 import { column, fullWidthList } from "../../components/lists/resource_page.js";
@@ -6,14 +6,15 @@ import { time } from "../../components/time.js";
 import { bytes, dateTime, findText, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { relatedLists } from "./vm_list_links.js";
+import { vmAddress } from "./vm_navigation.js";
 
 const OLD_SNAPSHOT_MS = 30 * 86_400_000;
 const BAD_RESULTS = ["failed", "refused", "missed"];
 
-/** `tab` is the last part of the page's address, and the tab of the VM that a row opens. */
+/** `tab` is the last part of the page's address, and the section of a VM's page that a row opens. */
 function acrossVms(tab, list) {
   const title = t(`across.${tab}`);
-  const address = (row) => to("machines", row.vm_id, tab);
+  const address = (row) => vmAddress(row.vm_id, tab);
   const options = {
     kind: tab,
     title,

@@ -11,9 +11,9 @@ import { mayOpenForm } from "../../permissions.js";
 import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
 import { changeContents, orderList } from "../usage/order.js";
+import { changeVolume } from "../usage/traffic.js";
 import { LIMITS, limitsText, sizeText } from "./plan_texts.js";
 import { changeButton, showFailure } from "./vm_dialog.js";
-import { changePlanTraffic } from "./vm_traffic.js";
 
 function changePlan(plan) {
   editDialog({
@@ -91,7 +91,7 @@ function planLine(plan, traffic) {
     ),
     changeButton(t("vm-set"), "plan.change", () => changePlan(plan), plan.name),
     changeButton(t("vm-plan.contents"), "plan.change", () => changeContents(plan), plan.name),
-    changeButton(t("tab.traffic"), "plan.change", () => changePlanTraffic(plan), plan.name),
+    changeButton(t("tab.traffic"), "plan.change", () => changeVolume(plan).catch(showFailure), plan.name),
     changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
   );
 }

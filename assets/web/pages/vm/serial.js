@@ -11,7 +11,7 @@ const RETRY_MS = 5000;
 const CONTROL_SEQUENCES =
   /\u001b(?:\[[0-?]*[ -/]*[@-~]|\][^\u0007\u001b]*(?:\u0007|\u001b\\)|[@-Z\\-_])|[\u0000-\u0008\u000b-\u001f\u007f]/g;
 
-/** The tab. */
+/** Returns {element, end()}. */
 export function serialOutput(id) {
   const control = new AbortController();
   const status = h("span", { class: "end", role: "status" }, t("loading"));

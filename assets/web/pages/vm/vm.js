@@ -1,10 +1,8 @@
 // The page of a VM: a heading with its actions, one row of tabs, and the open tab.
 import { replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
-import { graphs } from "../../components/graphs.js";
 import { modulePlaceholder } from "../../components/module_placeholder.js";
 import { isStale } from "../../components/status.js";
-import { presentMemory } from "../../components/vm_size.js";
 import { watchFailover } from "../../failover_state.js";
 import { get } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
@@ -16,76 +14,62 @@ import { failoverFingerprint } from "../ha/vm_failover.js";
 import { probeOf } from "../ha/vm_guest_probe.js";
 import { replicaFingerprint } from "../ha/vm_replicas.js";
 import { migrationOf, path } from "./vm_actions.js";
-import { availabilityTab } from "./vm_availability.js";
-import { consoleTab } from "./vm_console.js";
-import { exportsTab } from "./vm_exports.js";
+import { adoptedNote } from "./vm_dialog.js";
 import { backLink, heading, headingFingerprint } from "./vm_heading.js";
 import { backToList, listAddress, rememberVm, tabAddress } from "./vm_navigation.js";
 import { summaryTab } from "./vm_summary.js";
-import { adoptedNote, disksTab, eventsTab, networkTab } from "./vm_tabs.js";
-import { trafficTab } from "./vm_traffic.js";
 
 await loadTexts("vm");
 
-/** A tab that is made from the VM alone. `parts(vm, details)` returns its elements. */
-const drawnTab = (parts) => () => {
-  const element = h("div", { class: "vm-sections" });
-  return { element, update: (vm, details) => replaceKeepingFocus(element, parts(vm, details).filter(Boolean)) };
-};
-
-/** A tab whose module is loaded when it is first opened. It is the export `name` of `file`, and needs no `update`. */
+/** A tab whose module is loaded when it is first opened. It is the export `name` of `file`. */
 function lazyTab(file, name) {
   const module = lazyModule(`pages/${file}`);
   return (...values) => {
     if (module.exports) return module.exports[name](...values);
     let tab = null;
-    let isLoadWanted = false;
+    const missed = new Map(); // the last arguments of each method that was called meanwhile
     const placeholder = modulePlaceholder(module, "", () => {
       tab = module.exports[name](...values);
-      placeholder.element.replaceChildren(tab.element);
-      if (isLoadWanted) tab.load?.();
+      placeholder.element.replaceWith(tab.element);
+      for (const [method, given] of missed) tab[method]?.(...given);
     });
+    const pass = (method) => (...given) => (tab ? tab[method]?.(...given) : missed.set(method, given));
     return {
-      element: placeholder.element,
-      load: () => (tab ? tab.load?.() : (isLoadWanted = true)),
+      get element() {
+        return (tab ?? placeholder).element;
+      },
+      show: pass("show"),
+      update: pass("update"),
+      load: pass("load"),
       end: () => (tab ?? placeholder).end?.(),
     };
   };
 }
 
-// In the order of the row. Each is (id, currentVm) -> {element}, and may have {update(vm, details), load(), end()}.
+// In the order of the row. Each is (id, currentVm) -> {element}, and may have {show(section), update(vm, details),
+// load(), end()}.
 const TABS = {
   summary: summaryTab,
-  console: consoleTab,
-  serial: lazyTab("vm/serial.js", "serialOutput"),
-  graphs: (id, currentVm) => graphs(path({ id }), "h3", () => currentVm() && presentMemory(currentVm())),
-  disks: drawnTab(disksTab),
-  network: drawnTab(networkTab),
-  traffic: trafficTab,
+  console: lazyTab("vm/tabs/console.js", "consoleTab"),
+  graphs: lazyTab("vm/tabs/graphs.js", "graphsTab"),
+  hardware: lazyTab("vm/tabs/hardware.js", "hardwareTab"),
   firewall: lazyTab("firewall/vm_firewall.js", "firewallTab"),
-  snapshots: lazyTab("vm/vm_snapshots.js", "snapshotsTab"),
-  backups: lazyTab("backup/vm_backups_tab.js", "backupsTab"),
-  exports: exportsTab,
-  schedules: lazyTab("vm/vm_schedules.js", "schedulesTab"),
-  devices: lazyTab("vm/vm_passthrough.js", "devicesTab"),
-  "start-order": lazyTab("vm/vm_start_order.js", "startOrderTab"),
-  availability: availabilityTab,
-  history: eventsTab,
+  backups: lazyTab("vm/tabs/backups.js", "backupsTab"),
+  protection: lazyTab("vm/tabs/protection.js", "protectionTab"),
+  events: lazyTab("vm/tabs/events.js", "eventsTab"),
 };
-const CONSOLE_TABS = ["console", "serial"];
-const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules", "devices", "start-order", "availability"];
-const NOT_FOR_ADOPTED = ["snapshots", "backups", "exports", "devices"];
+const MANAGED_TABS = ["graphs", "hardware", "firewall", "backups", "protection"];
 const WATCHED_LISTS = ["nodes", "leases", "networks", "forwards", "replicas", "pools", "probes", "operations"];
 // These can change without an event about the VM.
 const QUIET_TABLES = ["vm_restart", "snapshot"];
 
 /** The row of tabs. Its links are made once, so that they keep their place and the focus. Returns {element, mark}. */
 function tabRow(id) {
-  const names = Object.keys(TABS).filter((name) => !CONSOLE_TABS.includes(name) || isAllowed("vm.console"));
+  const names = Object.keys(TABS).filter((name) => name !== "console" || isAllowed("vm.console"));
   const links = new Map(names.map((name) => [name, h("a", { class: "tab" }, t(`tab.${name}`))]));
   const element = h("nav", { class: "tabs", "aria-label": t("sections") }, [...links.values()]);
   // The user may have consoles in another project only.
-  const has = (name) => links.has(name) && (!CONSOLE_TABS.includes(name) || isAllowed("vm.console"));
+  const has = (name) => links.has(name) && (name !== "console" || isAllowed("vm.console"));
   function mark(current) {
     for (const [name, link] of links) {
       link.hidden = !has(name);
@@ -122,7 +106,7 @@ const surroundings = (vm, tab) => [
   isStale(vm),
   loadState("leases").loaded,
   loadState("protections").loaded,
-  tab === "network" && [...rowsOf("networks").values(), ...rowsOf("forwards").values()],
+  tab === "hardware" && [...rowsOf("networks").values(), ...rowsOf("forwards").values()],
   rowsOf("nodes").size,
   replicaFingerprint(vm.id),
   [...rowsOf("pools").values()].map((pool) => pool.shared && [pool.reached_by, pool.problem, pool.health, pool.waiting_vms]),
@@ -136,7 +120,7 @@ const surroundings = (vm, tab) => [
 function tabRefusal(vm, tab) {
   if (MANAGED_TABS.includes(tab) && vm.ours === false)
     return h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node }));
-  return NOT_FOR_ADOPTED.includes(tab) && vm.adopted ? adoptedNote() : null;
+  return tab === "backups" && vm.adopted ? adoptedNote() : null;
 }
 
 /** Call `show(details, problem)` now and after each change of the VM. Returns {load(), end()}. */
@@ -155,10 +139,10 @@ function followDetails(id, show) {
   return { load, end: () => (lastRequest += 1) };
 }
 
-/** The page; `rest` is the address after `machines`: the ID, and the tab. */
-export function vmPage([id, firstTab]) {
+/** The page; `rest` is the address after `machines`: the ID, the tab, and a section of the tab. */
+export function vmPage([id, firstTab, firstSection]) {
   let [vm, details, problem] = [currentVm(id, null), null, null];
-  let [tab, view, drawn] = ["", null, ""];
+  let [tab, section, view, drawn] = ["", "", null, ""];
   let firewall = null; // kept while other tabs are open, with its unsaved edits
   const head = h("div", { class: "detail-head" });
   showProject(vm?.project);
@@ -199,12 +183,13 @@ export function vmPage([id, firstTab]) {
   }
 
   function openTab() {
-    if (tab !== "firewall") return TABS[tab](id, () => vm);
-    (firewall ??= TABS.firewall(id)).load();
-    return firewall;
+    if (tab === "firewall") (firewall ??= TABS.firewall(id)).load();
+    const opened = tab === "firewall" ? firewall : TABS[tab](id, () => vm);
+    opened.show?.(section);
+    return opened;
   }
 
-  function show(wanted) {
+  function show(wanted, wantedSection = "") {
     const next = tabs.has(wanted) ? wanted : "summary";
     tabs.mark(next);
     if (next !== tab) {
@@ -212,13 +197,15 @@ export function vmPage([id, firstTab]) {
       if (view !== firewall) view?.end?.();
       [tab, view] = [next, null];
     }
+    section = wantedSection;
+    view?.show?.(section);
     draw();
   }
 
   const follower = followDetails(id, (...answer) => {
     [details, problem] = answer;
     // The address may have the name of the VM, but all lists have its ID.
-    if (details && details.id !== id) go(tabAddress(details.id, tab), { replace: true });
+    if (details && details.id !== id) go(tabAddress(details.id, section || tab), { replace: true });
     else draw();
   });
   function handleChange(type, data) {
@@ -236,7 +223,7 @@ export function vmPage([id, firstTab]) {
     () => rememberVm(id),
     () => new Set([view, firewall]).forEach((open) => open?.end?.()),
   ];
-  show(firstTab);
+  show(firstTab, firstSection);
   follower.load();
   queueMicrotask(() => element.focus({ preventScroll: true }));
   return {
@@ -245,9 +232,9 @@ export function vmPage([id, firstTab]) {
       [t("place.machines"), listAddress()],
       [name(), ""],
     ],
-    stay(pageName, [otherId, nextTab]) {
+    stay(pageName, [otherId, nextTab, nextSection]) {
       if (pageName !== "machines" || otherId !== id) return false;
-      show(nextTab);
+      show(nextTab, nextSection);
       return true;
     },
     close: backToList,

@@ -1,11 +1,14 @@
 // How a VM is reached: its addresses, its console, and the network settings that its guest needs.
-import { fact } from "../../components/detail_panel.js";
+import { fact, replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h, icon } from "../../components/dom.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { toast } from "../../components/toast.js";
 import { findText, t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, seesCluster } from "../../permissions.js";
+import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
+import { changeButton, linkButton } from "./vm_dialog.js";
+import { addSshKeys, editUserData } from "./vm_guest.js";
 import { tabAddress } from "./vm_navigation.js";
 
 // Where the node routes a network that has no gateway, guests use this one (core/host/network_types.py).
@@ -66,18 +69,35 @@ export function accessSection(vm, details) {
 
 const SSH_TABLES = ["image_detail", "firewall", "security_group", "port_forward", "port_forward_range"];
 
+function imageButton(vm) {
+  const image = [...rowsOf("images").values()].find(({ name }) => name === vm.image);
+  return image && seesCluster() && linkButton(t("ssh.no-login.do"), to("images", image.id), "image.change");
+}
+
+// For each reason why a VM has no ssh command, the button that helps.
+const SSH_BUTTONS = {
+  "no-key": (vm) => vm.state === "running" && changeButton(t("ssh-key"), "vm.access", () => addSshKeys(vm)),
+  "no-login": imageButton,
+  "user-data": (vm) => changeButton(t("user-data"), "vm.secrets", () => editUserData(vm)),
+  "no-forward": (vm) => linkButton(t("ssh.no-forward.do"), tabAddress(vm.id, "network"), "forward.change"),
+  firewall: (vm) => linkButton(t("ssh.firewall.do"), tabAddress(vm.id, "firewall"), "firewall.change"),
+};
+
 /** The ssh command of a VM, or why it has none. Returns {element, update(vm, details), end()}. */
 export function sshLine(id) {
   const element = h("div", { class: "ssh-line", hidden: true });
-  let [answer, basis] = [null, ""];
-  function show({ command, way, obstacle } = {}) {
+  let [answer, basis, shownVm, shown] = [null, "", null, {}];
+  function show(latest = {}) {
+    const { command, way, obstacle } = (shown = latest);
     const note = findText(`ssh.${obstacle || way}`);
     const parts = [command && h("code", {}, copyable(command)), note && h("p", { class: "muted small" }, note)];
-    element.replaceChildren(...parts.filter(Boolean));
+    replaceKeepingFocus(element, [...parts, SSH_BUTTONS[obstacle]?.(shownVm)].filter(Boolean));
     element.hidden = !element.children.length;
   }
   function update(vm, details) {
     if (!details || vm.ours === false) return;
+    shownVm = vm;
+    show(shown);
     const now = JSON.stringify([vm.node, vm.image, vm.generation, details.nics, details.ssh_keys]);
     if (now === basis) return;
     basis = now;

@@ -1,10 +1,10 @@
-// The tab Console of a VM: its CD drive, and a frame with console.html.
+// The console of a VM: its CD drive, and a frame with console.html.
 import { h, shape } from "../../components/dom.js";
 import { t } from "../../i18n.js";
 import { driveBar } from "./vm_iso.js";
 
 /** Returns {element, update(vm, details)}. A console that has ended connects again when the VM starts. */
-export function consoleTab(id) {
+export function consoleView(id) {
   const frame = h("iframe", { class: "console-frame", title: t("tab.console"), allow: "fullscreen" });
   // It covers the frame, which is empty until its scripts have arrived.
   const waiting = h("p", { class: "console-waiting", role: "status" }, shape("work"), t("console.connecting"));

@@ -1,4 +1,4 @@
-// The tab Export of a VM, and the dialog that makes an image of it.
+// The exports of a VM, and the dialog that makes an image of it.
 import { h } from "../../components/dom.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { time } from "../../components/time.js";
@@ -86,7 +86,7 @@ function exportLine(item) {
 }
 
 /** `currentVm()`: the VM as it is now. The newest export comes first. */
-export const exportsTab = (id, currentVm) =>
+export const exportsSection = (id, currentVm) =>
   loadedList({
     path: `/v1/exports?${new URLSearchParams({ filter: `vm=${id}` })}`,
     tables: ["vm_export"],

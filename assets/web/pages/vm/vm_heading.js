@@ -68,7 +68,7 @@ export function heading(vm) {
     vm.ours === false ? statusText("foreign") : vm.project && t("vm.in-project", { name: vm.project }),
     vm.customer && t("vm.of-customer", { name: vm.customer }),
     vm.node && nodeText(vm.node),
-    vm.suspended && t("vm.is-suspended"),
+    vm.suspended && vm.state !== "stopped" && t("vm.is-suspended"),
   ].filter(Boolean);
   return [
     backLink(),
@@ -174,14 +174,14 @@ function menuItems(vm, isOn) {
     [
       canMove && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
       !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
-      !vm.adopted && isAllowedEverywhere("vm.change") && item("order", "settings", "vm.change", changeOrder),
+      vm.customer && !vm.adopted && isAllowedEverywhere("vm.change") && item("order", "settings", "vm.change", changeOrder),
       !vm.adopted && item("vm-image", "images", "image.create", createImage),
       !vm.adopted && item("tab.exports", "down", "vm.export", () => go(tabAddress(vm.id, "exports"))),
     ],
     [
       hasPower && item("off", "power", "vm.power", power.powerOff),
       hasPower && item("reset", "reboot", "vm.power", power.reset),
-      item(vm.suspended ? "unsuspend" : "suspend", "key", "vm.suspend", changeSuspension),
+      (vm.customer || vm.suspended) && item(vm.suspended ? "unsuspend" : "suspend", "key", "vm.suspend", changeSuspension),
     ],
     [
       isRunning && item("ssh-key", "key", "vm.access", addSshKeys),

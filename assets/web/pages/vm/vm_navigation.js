@@ -1,6 +1,17 @@
 // The way from the list of VMs to the page of one, and back. The page keeps the list's filter in its own address.
 import { currentPlace, go, to } from "../../router.js";
 
+// The sections that have an address of their own, and the tab of each.
+const TAB_OF_SECTION = new Map(
+  Object.entries({
+    console: ["serial"],
+    graphs: ["traffic", "availability"],
+    hardware: ["disks", "network", "devices"],
+    backups: ["snapshots", "exports"],
+    protection: ["failover", "copies", "watchdog", "start-order", "schedules"],
+  }).flatMap(([tab, sections]) => sections.map((section) => [section, tab])),
+);
+
 // The VM whose page was open last, until the list has shown it.
 let lastVm = null;
 
@@ -12,8 +23,11 @@ function withQuery(address) {
 /** The address of the list, with the filter from which the VM was opened. */
 export const listAddress = () => withQuery(to("machines"));
 
-/** The address of a tab, as seen from the page of the same VM. */
-export const tabAddress = (id, tab) => withQuery(to("machines", id, tab));
+/** The address of a tab or a section of a VM's page. */
+export const vmAddress = (id, name) => to("machines", id, ...[TAB_OF_SECTION.get(name), name].filter(Boolean));
+
+/** The same, as seen from the page of a VM. */
+export const tabAddress = (id, name) => withQuery(vmAddress(id, name));
 
 /** Open the page of a VM from the list. */
 export const openVm = (vm) => go(withQuery(to("machines", vm.id)));

@@ -1,4 +1,4 @@
-// The tab of a VM with the PCI and USB devices that it has of its host.
+// The PCI and USB devices that a VM has of its host.
 import { h } from "../../components/dom.js";
 import { named } from "../../components/forms/keyed_dialog.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
@@ -55,7 +55,7 @@ function line(device, currentVm) {
 }
 
 /** `currentVm()`: the VM as it is now. */
-export const devicesTab = (id, currentVm) =>
+export const devicesSection = (id, currentVm) =>
   loadedList({
     path: `/v1/vms/${encodeURIComponent(id)}/devices`,
     tables: ["vm_device", "device_booking", "host_device", "vm"],

@@ -3,10 +3,11 @@ import { get } from "../../http.js";
 import { t } from "../../i18n.js";
 import { isAllowed, isAllowedEverywhere } from "../../permissions.js";
 import { handoverNode } from "../../replica_state.js";
-import { go, to } from "../../router.js";
+import { go } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { backUp } from "../backup/vm_backup_actions.js";
 import * as actions from "./vm_actions.js";
+import { vmAddress } from "./vm_navigation.js";
 import { changeSettings } from "./vm_settings.js";
 
 // After this time the menu opens with what the list knows.
@@ -28,7 +29,7 @@ export async function rowMenuItems(row) {
 
 function groupsOf(vm, item) {
   if (vm.ours === false) return [[isAllowedEverywhere("vm.create") && item("adopt", "plus", "vm.create", actions.adopt)]];
-  const tab = (name) => () => go(to("machines", vm.id, name));
+  const tab = (name) => () => go(vmAddress(vm.id, name));
   if (!isAllowed("vm.power", vm.project)) return [[item("tab.summary", "info", "vm.read", tab("summary"))]];
   const isOn = ["running", "paused", "stopping", "frozen"].includes(vm.state);
   const openConsole = isOn && item("tab.console", "console", "vm.console", tab("console"));

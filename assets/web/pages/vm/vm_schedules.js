@@ -1,4 +1,4 @@
-// The tab Schedules of a VM.
+// The schedules of a VM.
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
@@ -105,7 +105,7 @@ function scheduleLine(schedule) {
 }
 
 /** `currentVm()`: the VM as it is now. */
-export const schedulesTab = (id, currentVm) =>
+export const schedulesSection = (id, currentVm) =>
   loadedList({
     path: path({ id }, "schedules"),
     tables: ["schedule", "operation"],

@@ -1,4 +1,4 @@
-// The tab Snapshots of a VM.
+// The snapshots of a VM.
 import { h } from "../../components/dom.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { time } from "../../components/time.js";
@@ -59,7 +59,7 @@ function snapshotLine(currentVm, snapshot) {
 }
 
 /** `currentVm()`: the VM as it is now. The newest snapshot comes first. */
-export const snapshotsTab = (id, currentVm) =>
+export const snapshotsSection = (id, currentVm) =>
   loadedList({
     path: path({ id }, "snapshots"),
     tables: ["snapshot", "vm"],

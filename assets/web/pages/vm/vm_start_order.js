@@ -1,4 +1,4 @@
-// The tab Start order of a VM: the VMs that it starts after, and those that start after it.
+// The start order of a VM: the VMs that it starts after, and those that start after it.
 import { h } from "../../components/dom.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { toast } from "../../components/toast.js";
@@ -91,7 +91,7 @@ function line(link, id) {
 }
 
 /** `currentVm()`: the VM as it is now. */
-export function startOrderTab(id, currentVm) {
+export function startOrderSection(id, currentVm) {
   const list = (column, key, options) =>
     loadedList({
       path: `/v1/start-order?${new URLSearchParams({ vm: id, filter: `${column}=${id}`, limit: 1000 })}`,

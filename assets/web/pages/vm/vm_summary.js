@@ -9,11 +9,8 @@ import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { errorText, findText, number, t, timeOfDay, translate } from "../../i18n.js";
-import { seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf, stream } from "../../store.js";
-import { failoverSection } from "../ha/vm_failover.js";
-import { guestProbeSection } from "../ha/vm_guest_probe.js";
 import { takeoverLink } from "../ha/vm_replicas.js";
 import { storageNotes } from "../ha/vm_standby.js";
 import { modelText } from "../node/processors.js";
@@ -155,6 +152,9 @@ function nestedFact(vm, { nested }) {
 const titled = (title, content) =>
   h("section", { class: "section" }, h("div", { class: "section-head" }, h("h3", {}, title)), content);
 
+/** The values of `field` in these rows, each once. */
+const namesOf = (rows = [], field) => [...new Set(rows.map((row) => row[field]).filter(Boolean))].join(", ");
+
 function hardwareFacts(vm, details) {
   const isoNotes = [details?.boot === "iso" && t("iso.boots"), laterNote(vm, "iso")];
   return [
@@ -163,6 +163,8 @@ function hardwareFacts(vm, details) {
     details?.pinning && pinningFacts(details.pinning),
     fact(t("field.cpu_model"), modelText(details?.cpu_model), laterNote(vm, "processor")),
     fact(t("col.disk"), vm.disk_gb ? `${number(vm.disk_gb)} GiB` : ""),
+    fact(t("field.pool"), namesOf(details?.disks, "pool")),
+    fact(t("tab.network"), namesOf(details?.nics, "network")),
     fact(t("col.image"), vm.image),
     fact(t("fact.firmware"), vm.firmware?.toUpperCase(), laterNote(vm, "firmware")),
     fact(t("field.machine_type"), details?.machine_type, laterNote(vm, "processor")),
@@ -210,8 +212,6 @@ function columns(vm, details) {
     h(
       "div",
       { class: "vm-sections" },
-      failoverSection(vm),
-      seesCluster() && guestProbeSection(vm),
       details?.placement?.reasons.length > 0 && placementReasons(details),
       operations.length > 0 && titled(t("sec.operations"), h("ul", { class: "ops flat" }, operations)),
     ),

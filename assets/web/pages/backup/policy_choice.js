@@ -1,0 +1,38 @@
+// Gets one VM backed up: by adding it to a policy, or by creating the first policy.
+import { h } from "../../components/dom.js";
+import { confirm } from "../../components/forms/dialog.js";
+import { labelled, selectInput } from "../../components/forms/fields.js";
+import { toast } from "../../components/toast.js";
+import { get, send } from "../../http.js";
+import { loadTexts, t } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
+
+await loadTexts("vm");
+
+const PATH = "/v1/backup-policies";
+const policyDialogs = lazyModule("pages/backup/policies.js");
+
+/** Add a VM to those that a policy names. A request replaces the whole selection, so it repeats the rest. */
+export async function addToPolicy(name, vmId) {
+  const { projects, tags, vms } = await get(`${PATH}/${encodeURIComponent(name)}`);
+  await send("POST", PATH, { name, projects, tags, vms: [...vms, vmId] });
+}
+
+/** Open the dialog that adds a VM to a policy; if no policy is enabled, the dialog that creates one. */
+export async function choosePolicy(vm) {
+  const policies = (await get(`${PATH}?limit=1000`)).items.filter(({ state }) => state !== "disabled");
+  if (!policies.length) return (await policyDialogs.load()).createPolicy();
+  const texts = new Map(policies.map(({ name, destination }) => [name, `${name} · ${destination}`]));
+  confirm({
+    title: t("policy-choose.title", { name: vm.name }),
+    body: [
+      h("p", {}, t("policy-choose.say")),
+      labelled(t("policy-choose.policy"), selectInput("policy", [...texts.keys()], (name) => texts.get(name))),
+    ],
+    button: t("policy-choose.do"),
+    async action(form) {
+      await addToPolicy(form.get("policy"), vm.id);
+      toast(t("policy-choose.said", { name: vm.name, policy: form.get("policy") }), "ok");
+    },
+  });
+}

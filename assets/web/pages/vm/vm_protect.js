@@ -1,0 +1,32 @@
+// Whether a VM restarts on another node if its host fails, and the dialogs that request and end that.
+import { isStale, statusKind, statusText } from "../../components/status.js";
+import { protectionOf, protectionState } from "../../failover_state.js";
+import { t, translateMessage } from "../../i18n.js";
+import { changeButton, vmDialog } from "./vm_dialog.js";
+
+/** [shape, state, note]. Only the details have the protection of a VM without a standby node, and that of a team's VM. */
+export function protectionTexts(vm, details) {
+  if (protectionOf(vm)) {
+    const [state, { standby }] = [protectionState(vm), protectionOf(vm)];
+    return [statusKind(state), statusText(state), standby && t("vm-failover.standby", { node: standby })];
+  }
+  if (!details) return ["unknown", t("loading")];
+  const { state = "off", standby, detail, message } = details.protection ?? {};
+  const reason = (message && translateMessage(message)) ?? detail;
+  if (state === "off") return ["stop", statusText("unprotected"), t("vm-failover.off")];
+  if (["waiting", "copying"].includes(state)) return [state === "waiting" ? "attn" : "work", t(`protecting.${state}`), reason];
+  const shown = isStale(vm) ? "unknown" : state === "paused" ? "failover-paused" : state;
+  return [statusKind(shown), statusText(shown), reason || (standby && t("vm-failover.standby", { node: standby }))];
+}
+
+const isWanted = (vm, details) => Boolean(details.protect || protectionOf(vm));
+
+const changeProtection = (vm, key, protect) =>
+  changeButton(t(key), "vm.change", () => vmDialog(vm, "ChangeVm", key, { fixed: { protect }, formOptions: { only: [] } }));
+
+/** Nothing if protection was requested already, or is not possible. */
+export const protectButton = (vm, details) =>
+  details && !vm.adopted && !isWanted(vm, details) && changeProtection(vm, "vm-protect", true);
+
+/** Nothing unless protection was requested. */
+export const unprotectButton = (vm, details) => details && isWanted(vm, details) && changeProtection(vm, "vm-unprotect", false);

@@ -2193,7 +2193,7 @@ export default {
   "consistency.crash": "crash-consistent",
   "consistency.memory": "with memory",
   "tab.exports": "Export",
-  "export.title": "Files",
+  "export.title": "Exports",
   "export.none": "There is no export to download.",
   "export.note": "An export is deleted after 24 hours, or with its VM.",
   "export.expires": "kept until {time}",

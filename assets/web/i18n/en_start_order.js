@@ -1,6 +1,6 @@
 // English texts of the start order. They are loaded with its tab.
 export default {
-  "start-order.before": "Starts after",
+  "start-order.before": "Start order: it starts after",
   "start-order.before.none": "This VM waits for no other one.",
   "start-order.followers": "VMs that start after it",
   "start-order.followers.none": "No VM waits for this one.",

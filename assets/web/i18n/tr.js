@@ -2193,7 +2193,7 @@ export default {
   "consistency.crash": "crash-consistent (ani kapanma gibi)",
   "consistency.memory": "bellek dahil",
   "tab.exports": "Dışa aktarma",
-  "export.title": "Dosyalar",
+  "export.title": "Dışa aktarılan dosyalar",
   "export.none": "İndirilecek dosya yok.",
   "export.note": "Dışa aktarılan dosya 24 saat sonra ya da sanal makinesiyle birlikte silinir.",
   "export.expires": "{time} tarihine kadar saklanır",

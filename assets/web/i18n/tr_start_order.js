@@ -1,6 +1,6 @@
 // Turkish texts of the start order. They are loaded with its tab.
 export default {
-  "start-order.before": "Şunlardan sonra başlar",
+  "start-order.before": "Başlatma sırası: şunlardan sonra",
   "start-order.before.none": "Bu sanal makine başka bir sanal makineyi beklemiyor.",
   "start-order.followers": "Bundan sonra başlayan sanal makineler",
   "start-order.followers.none": "Bu sanal makineyi bekleyen sanal makine yok.",

@@ -27,6 +27,9 @@ import { drawnSection, sectionedTab } from "./sections.js";
 
 const deviceActions = (...buttons) => h("div", { class: "btns device-actions" }, buttons);
 
+/** The buttons below all disks, or all interfaces. */
+const columnActions = (...buttons) => buttons.some(Boolean) && h("div", { class: "btns column-actions" }, buttons);
+
 function diskParts(vm, details) {
   if (!details) return [h("p", { class: "muted" }, t("loading"))];
   if (!details.disks.length) return [h("p", { class: "muted" }, t("disk.none"))];
@@ -53,15 +56,14 @@ function diskParts(vm, details) {
     ),
   );
   if (vm.adopted) return disks;
-  const buttons = [addDiskButton(vm), attachDiskButton(vm)].filter(Boolean);
-  const add = buttons.length > 0 && h("div", { class: "btns" }, buttons);
+  const add = columnActions(addDiskButton(vm), attachDiskButton(vm));
   return [...disks, add, vm.snapshots > 0 && add && snapshotsNote(vm)];
 }
 
 /** What the snapshots of a VM mean for changes of its disks. */
 function snapshotsNote(vm) {
   const link = h("a", { class: "link", href: tabAddress(vm.id, "snapshots") }, t("blocked.snapshots.show"));
-  return h("p", { class: "secondary" }, t("blocked.snapshots"), " ", link);
+  return h("p", { class: "muted small" }, t("blocked.snapshots"), " ", link);
 }
 
 function announceButton(vm) {
@@ -70,8 +72,7 @@ function announceButton(vm) {
       (answer) => operationToast(answer.operation, t("op.address.announce", { name: vm.name })),
       (problem) => toast(problem.message, "fault"),
     );
-  const button = writeButton(smallButton(t("nic.announce"), announce), "network.change");
-  return button && h("div", {}, button, h("p", { class: "muted small pad" }, t("nic.announce.say")));
+  return writeButton(smallButton(t("nic.announce"), announce, { title: t("nic.announce.say") }), "network.change");
 }
 
 function networkParts(vm, details) {
@@ -106,13 +107,12 @@ function networkParts(vm, details) {
         ),
       )
     : [h("p", { class: "muted" }, t("nic.no"))];
-  const buttons = [addInterfaceButton(vm), details.nics.length > 0 && resetNetworkButton(vm)].filter(Boolean);
-  return [
-    ...interfaces,
-    !vm.adopted && buttons.length > 0 && h("div", { class: "btns" }, buttons),
-    vmForwardsSection(vm, details.nics),
+  const buttons = columnActions(
+    !vm.adopted && addInterfaceButton(vm),
+    !vm.adopted && details.nics.length > 0 && resetNetworkButton(vm),
     vm.state === "running" && details.nics.some((nic) => nic.network) && announceButton(vm),
-  ];
+  );
+  return [...interfaces, buttons, vmForwardsSection(vm, details.nics)];
 }
 
 /** `currentVm()`: the VM as it is now. */
@@ -120,7 +120,8 @@ export function hardwareTab(id, currentVm) {
   const devices = devicesSection(id, currentVm);
   return sectionedTab({
     above: { adopted: drawnSection((vm) => (vm.adopted ? [adoptedNote(), h("div", {}, convertButton(vm))] : [])) },
-    left: { disks: drawnSection(diskParts), devices: { ...devices, update: (vm) => (devices.element.hidden = Boolean(vm.adopted)) } },
+    left: { disks: drawnSection(diskParts) },
     right: { network: drawnSection(networkParts) },
+    below: { devices: { ...devices, update: (vm) => (devices.element.hidden = Boolean(vm.adopted)) } },
   });
 }

@@ -23,15 +23,16 @@ function keepInView(tab, target) {
 }
 
 /**
- * A tab with two columns, and the sections `above` over both. Each argument maps the last part of an address to a
+ * A tab with two columns, and sections `above` and `below` both. Each argument maps the last part of an address to a
  * section: {element}, with `update(vm, details)` and `end()` if it needs them.
  */
-export function sectionedTab({ above = {}, left, right }) {
-  const sections = { ...above, ...left, ...right };
+export function sectionedTab({ above = {}, left, right, below = {} }) {
+  const sections = { ...above, ...left, ...right, ...below };
   for (const [name, { element }] of Object.entries(sections)) element.dataset.section = name;
   const elements = (group) => Object.values(group).map(({ element }) => element);
   const column = (group) => h("div", { class: "vm-column" }, elements(group));
-  const element = h("div", { class: "vm-column" }, elements(above), h("div", { class: "vm-columns" }, column(left), column(right)));
+  const columns = h("div", { class: "vm-columns" }, column(left), column(right));
+  const element = h("div", { class: "vm-column" }, elements(above), columns, elements(below));
   let stopScrolling = () => {};
   return {
     element,

@@ -19,7 +19,7 @@ from __future__ import annotations
 import re
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import Annotated, Any, ClassVar, Final, TypeVar
+from typing import Annotated, Any, ClassVar, Final, Self, TypeVar
 
 import msgspec
 
@@ -78,6 +78,13 @@ class Request(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     def find_deleted(cls, reader: Any, resource: str, text: str) -> str | None:
         """Return the ID of a deleted object that this request can still be about. It may raise a better NotFound."""
         return None
+
+    def with_defaults(self, reader: Any, actor: Any) -> Self:
+        """Return the request with the cluster's choices for what it leaves open. It has IDs in place of names.
+
+        Runs once, on the node that received the request. So the log has the chosen values.
+        """
+        return self
 
 
 class Command(Request, frozen=True, kw_only=True):

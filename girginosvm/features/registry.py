@@ -128,6 +128,8 @@ FEATURES: Final = (
     "backup.stranded_work.feature",
     "backup.vm_deletion.feature",
     "tenants.confinement.feature",
+    "access.vm_defaults.feature",
+    "backup.vm_summary.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

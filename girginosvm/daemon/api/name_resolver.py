@@ -37,7 +37,7 @@ class NameResolver:
             return admit(reader, request, actor, self.resolve)
         resolved = self.resolve(request, reader)
         require_billing_scope(reader, resolved, actor)
-        return resolved
+        return resolved.with_defaults(reader, actor)
 
     def resolve(self, request: Any, reader: Reader) -> Any:
         """Return the request with IDs in place of names, without a check of rights. Raises NotFound."""

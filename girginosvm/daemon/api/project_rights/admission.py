@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -13,7 +13,7 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Query, Request
 from girginosvm.core.errors import Forbidden, Invalid, field_error
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.daemon.api.project_rights.values import closed_field, require_offered_defaults, require_open_values
+from girginosvm.daemon.api.project_rights.values import closed_field, require_open_values
 from girginosvm.features.access.customer.records import find_project, resolve_project
 from girginosvm.features.access.customer.service import DEFAULT_PROJECT
 from girginosvm.features.access.grant.decision import require_grants, resources_of
@@ -21,9 +21,12 @@ from girginosvm.features.access.grant.open_actions import OPEN_ACTIONS, open_fie
 from girginosvm.features.access.grant.records import project_roles, projects_with
 from girginosvm.features.access.grant.visible_rows import rows_of_projects
 from girginosvm.features.access.quota.queries import ShowQuota
+from girginosvm.features.backup.vm_summary.placement_preview import PreviewPlacement
+from girginosvm.features.vm.defaults.queries import ShowVmDefaults
 from girginosvm.features.vm.vm.commands import CreateVm
-from girginosvm.features.vm.vm.placement_preview import PreviewPlacement
 from girginosvm.state.reader import Reader
+
+_ABOUT_NEW_VM: Final = (CreateVm, PreviewPlacement, ShowVmDefaults)
 
 
 def authorize_action(actor: Actor, kind: type[Request]) -> None:
@@ -47,7 +50,6 @@ def admit(reader: Reader, request: Request, actor: Actor, resolve_names: Callabl
             raise closed_field(name)
     reader.row_filter = rows_of_projects(actor, projects) if actor.role is Role.NONE else None
     request = _with_project(reader, request, projects)
-    require_offered_defaults(reader, request, projects)
     resolved = resolve_names(request, reader)
     if actor.role is not Role.NONE:  # it sees all images, but may not boot each
         reader.row_filter = rows_of_projects(actor, projects)
@@ -55,6 +57,7 @@ def admit(reader: Reader, request: Request, actor: Actor, resolve_names: Callabl
     reader.row_filter = None
     require_grants(reader, resolved, actor)
     require_open_values(reader, resolved, actor)
+    resolved = resolved.with_defaults(reader, actor)
     if isinstance(request, Query) and not OPEN_ACTIONS[action.name].reads_all:
         limit_reader(reader, actor, action.permission)
     return resolved
@@ -122,5 +125,9 @@ def _with_project(reader: Reader, request: Request, projects: tuple[str, ...]) -
         return request
     if text == DEFAULT_PROJECT and len(projects) == 1 and not hasattr(request, "vm"):
         text = projects[0]
+    if text == DEFAULT_PROJECT and text not in projects and isinstance(request, _ABOUT_NEW_VM) and projects:
+        detail = phrase("you have several projects, so a new VM needs the name of one")
+        hint = phrase("add --project with one of these: {names}", names=", ".join(projects))
+        raise Forbidden("permission-missing", detail, hint=hint, errors=(field_error("/project", detail),))
     project = find_project(reader, resolve_project(reader, text) or "")
     return msgspec.structs.replace(request, project=project.name if project else text)

@@ -6,20 +6,19 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import Request
 from girginosvm.core.errors import Forbidden, NotFound, field_error
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.grant.offered import needs_offers, usable
+from girginosvm.features.access.grant.offered import usable
 from girginosvm.features.administration.batch.cancellation import CancelOperation
 from girginosvm.features.backup.vm_backup.commands import CancelVmBackup, RemoveVmBackup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.queries import PreviewRestore
+from girginosvm.features.backup.vm_summary.placement_preview import PreviewPlacement
 from girginosvm.features.cluster.node.tags import nodes_with
 from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.firewall.rules import named_groups
 from girginosvm.features.network.firewall.service import get_firewall
-from girginosvm.features.tenants.self_service.offer_checks import not_offered
 from girginosvm.features.vm.order.locations import allowed_locations
 from girginosvm.features.vm.schedule.commands import AddSchedule
 from girginosvm.features.vm.vm.commands import CreateVm
-from girginosvm.features.vm.vm.placement_preview import PreviewPlacement
 from girginosvm.state.reader import Reader
 
 
@@ -52,14 +51,6 @@ def require_open_values(reader: Reader, request: Request, actor: Actor) -> None:
         case RemoveVmBackup() if reader.value("SELECT policy FROM vm_backup WHERE id = ?", (request.backup,)):
             detail = phrase("with a role in a project, you cannot delete a backup that a policy has made")
             raise Forbidden("permission-missing", detail)
-
-
-def require_offered_defaults(reader: Reader, request: Request, projects: tuple[str, ...]) -> None:
-    """Say what to name instead of the network "default". Without an offer it is hidden, and would seem not to exist."""
-    if not (isinstance(request, CreateVm) and request.network == "default" and request.project in projects):
-        return
-    if needs_offers(reader) and "default" not in usable(reader, "network", request.project).values():
-        raise not_offered(reader, "network", "default", request.project, "network")
 
 
 def _require_node_of_plan(reader: Reader, node: str, plan: str) -> None:

@@ -10,6 +10,7 @@ from girginosvm.core.errors import Forbidden, NotFound, field_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import find_project, resolve_project
 from girginosvm.features.access.customer.service import DEFAULT_PROJECT, customer_of_project, customer_of_vm
+from girginosvm.features.access.vm_defaults.fields import changed_defaults
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -45,6 +46,8 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
         raise Forbidden("permission-missing", phrase("the role billing cannot choose a MAC address"))
     if getattr(request, "nested", None):
         raise Forbidden("permission-missing", phrase("the role billing can give nested virtualization only by a plan"))
+    if action.name == "ChangeProject" and changed_defaults(request):
+        raise Forbidden("permission-missing", phrase("the role billing cannot change the defaults for new VMs"))
     operation = getattr(request, "operation", "")
     if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor_id = ?", (operation, actor.id)):
         raise NotFound("operation-missing", phrase("the role billing sees only its own operations"))

@@ -15,6 +15,14 @@ from girginosvm.features.access.customer.queries import describe_project
 from girginosvm.features.access.customer.records import Project
 from girginosvm.features.access.customer.responses import ProjectInfo
 from girginosvm.features.access.customer.service import DEFAULT_PROJECT, get_customer, get_project, insert_project
+from girginosvm.features.access.vm_defaults.fields import (
+    DefaultFirewall,
+    DefaultNetwork,
+    DefaultPool,
+    DefaultProtection,
+    changed_defaults,
+)
+from girginosvm.features.access.vm_defaults.service import change_defaults
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -52,15 +60,15 @@ class CreateProject(Command, frozen=True, kw_only=True):
     "POST /v1/projects/{project}/settings",
     cli="project set",
     permission="project.change",
-    summary="Give a project to a customer, or change its notes",
+    summary="Change the customer of a project, its notes, or the defaults of its new VMs",
     audit="change project {project}",
     response=ProjectInfo,
-    levels=(3,),
-    examples=("girginosvm project set shop --customer acme",),
+    levels=(3, 5),
+    examples=("girginosvm project set shop --customer acme", "girginosvm project set shop --pool ceph --protection on"),
 )
 class ChangeProject(Command, frozen=True, kw_only=True):
     """The customer gets everything in the project: VMs, networks, retained disks and backups. `project show` counts
-    them."""
+    them. The defaults of a project come before those of a plan and of the cluster."""
 
     project: ProjectRef
     customer: Annotated[
@@ -68,6 +76,10 @@ class ChangeProject(Command, frozen=True, kw_only=True):
         field('Customer that owns it; "": none.', resource="customer"),
     ] = None
     notes: _Notes | None = None
+    pool: Annotated[DefaultPool, field("", since=2)] = None
+    network: Annotated[DefaultNetwork, field("", since=2)] = None
+    firewall: Annotated[DefaultFirewall, field("", since=2)] = None
+    protection: Annotated[DefaultProtection, field("", since=2)] = None
 
     def apply(self, tx: Tx) -> ProjectInfo:
         row = get_project(tx, self.project)
@@ -76,6 +88,7 @@ class ChangeProject(Command, frozen=True, kw_only=True):
         if self.notes not in (None, row.notes):
             tx.execute("UPDATE project SET notes = ? WHERE id = ?", (self.notes, row.id))
             tx.event("project.changed", "project", row.id, event_text("project.changed", name=row.name))
+        change_defaults(tx, "project", changed_defaults(self), owner=row.id, name=row.name)
         return describe_project(tx, get_project(tx, row.id))
 
     def _hand_over(self, tx: Tx, row: Project) -> None:

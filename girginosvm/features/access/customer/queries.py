@@ -9,6 +9,7 @@ from girginosvm.features.access.customer.fields import CustomerRef, ProjectRef
 from girginosvm.features.access.customer.records import Customer, Project, projects_of
 from girginosvm.features.access.customer.responses import CustomerInfo, Customers, ProjectInfo, Projects
 from girginosvm.features.access.customer.service import OF_CUSTOMER, get_customer, get_project
+from girginosvm.features.access.vm_defaults.records import shown_defaults
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -65,6 +66,7 @@ def describe_project(db: Database, row: Project) -> ProjectInfo:
         networks=count("network"),
         retained_disks=count("disk_kept"),
         backups=count("vm_backup"),
+        defaults=shown_defaults(db, "project", row.id),
         notes=row.notes,
         created_at=rfc3339(row.created_at_ms),
     )

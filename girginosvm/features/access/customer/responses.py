@@ -2,6 +2,8 @@
 
 import msgspec
 
+from girginosvm.features.access.vm_defaults.records import VmDefaults
+
 
 class CustomerInfo(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `active`, `suspended` or `ending`. ``projects``: their names. ``vms``: their number in all of them.
@@ -31,7 +33,8 @@ class Customers(msgspec.Struct, frozen=True):
 
 
 class ProjectInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """``customer``: the name of its owner; empty if it has none. The numbers count what is in the project."""
+    """``customer``: the name of its owner; empty if it has none. The numbers count what is in the project.
+    ``defaults``: those for its new VMs; missing if it has none."""
 
     id: str
     name: str
@@ -43,6 +46,7 @@ class ProjectInfo(msgspec.Struct, frozen=True, kw_only=True):
     backups: int
     notes: str
     created_at: str
+    defaults: VmDefaults | msgspec.UnsetType = msgspec.UNSET
 
 
 class Projects(msgspec.Struct, frozen=True):

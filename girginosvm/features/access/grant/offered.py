@@ -6,6 +6,7 @@ and those to everybody.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, Literal, get_args
 
 from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
@@ -25,6 +26,7 @@ _OBJECTS: Final[dict[SharedKind, str]] = {
     "pool": "SELECT id, name FROM main.pool",
     "device": "SELECT name AS id, name FROM device_mapping",
 }
+_MAX_NAMES: Final = 10
 _CUSTOMERS: Final = "SELECT customer FROM main.project WHERE name IN ({projects})"
 # Tables of feature level 5 are named without "main.", so that they read as empty below it.
 _OFFERED: Final = f"""{{id}} IN (
@@ -43,6 +45,18 @@ def usable(db: Database, kind: SharedKind, *projects: str) -> dict[str, str]:
     """Return the name by the ID of each object that a team may use in one of these projects, ordered by name."""
     condition = usable_condition(kind, ", ".join(map(quote, projects)))
     return db.mapping(f"SELECT id, name FROM ({_OBJECTS[kind]}) stored WHERE {condition} ORDER BY name, id")
+
+
+def offered_to_customer(db: Database, kind: str, customer: str) -> list[str]:
+    """Return the IDs of the objects that are offered to a customer: its own offers first, then the oldest."""
+    sql = "SELECT object FROM offer WHERE customer IN ('', ?) AND kind = ? ORDER BY customer DESC, created_index, id"
+    return list(dict.fromkeys(db.column(sql, (customer, kind))))
+
+
+def short_list(names: Iterable[str]) -> str:
+    """Return the first of these names as a text for a hint."""
+    listed = list(names)
+    return ", ".join([*listed[:_MAX_NAMES], *(["..."] if len(listed) > _MAX_NAMES else [])])
 
 
 def listed_rows(reader: Reader, kind: SharedKind, sql: str) -> str:

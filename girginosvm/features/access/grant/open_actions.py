@@ -43,7 +43,9 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     # The life of a VM
     **dict.fromkeys(("ShowVm", "StartVm", "ShowSshCommand", "ShowUserData"), Open()),
     "ListVms": Open("foreign"),
-    "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} tags", reads_all=True),
+    "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} tags firewall", reads_all=True),
+    "ShowVmDefaults": Open("project plan", reads_all=True),
+    "ShowVmSummary": Open(reads_all=True),
     "CreateVm": Open(f"{_SETTINGS} {_PLACE} firewall full_copy ssh_keys saved_keys password user_data start"),
     "CloneVm": Open("name snapshot start pool"),
     "ChangeVm": Open(f"{_SETTINGS} iso boot boot_disks delete_protection start_after"),

@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.access.center import service as centers
+from girginosvm.features.access.vm_defaults.service import store_first_defaults
 from girginosvm.features.administration.cluster import responses
 from girginosvm.features.administration.event import service as events
 from girginosvm.features.cluster.membership import service as membership
@@ -52,14 +53,15 @@ class InitCluster(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, bool]:
         if tx.one("SELECT 1 FROM event WHERE kind = 'cluster.founded' LIMIT 1"):
             raise Conflict("founded", phrase("the cluster already exists"))
-        AddPool(name="default", path=self.pool_path, reserve_percent=self.reserve_percent).apply(tx)
-        AddNetwork(
+        pool = AddPool(name="default", path=self.pool_path, reserve_percent=self.reserve_percent).apply(tx)
+        network = AddNetwork(
             name="default",
             kind="nat",
             bridge="br-nat",
             cidr=self.nat_cidr,
             gateway=self.nat_gateway,
         ).apply(tx)
+        store_first_defaults(tx, pool["pool"], network["network"])
         events.set_retention(tx, events.Retention(self.event_days, self.operation_days))
         tx.event("cluster.founded", "cluster", tx.node, event_text("cluster.founded"))
         return {"founded": True}

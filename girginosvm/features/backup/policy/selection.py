@@ -40,9 +40,9 @@ class DueVm(NamedTuple):
     vm: str
 
 
-def selected(selection: Selection) -> Condition:
+def selected(selection: Selection, *, with_unfinished: bool = False) -> Condition:
     """Return the condition for the selected VMs. Adopted ones cannot be backed up, and temporary ones need not."""
-    left_out = f"{TEMPORARY_VMS} UNION ALL {activity.vms_with(activity.IMPORT)}"
+    left_out = TEMPORARY_VMS if with_unfinished else f"{TEMPORARY_VMS} UNION ALL {activity.vms_with(activity.IMPORT)}"
     usable = Condition(f"vm.doomed = '' AND NOT vm.adopted AND vm.id NOT IN ({left_out})")
     if selection.all:
         return usable

@@ -8,6 +8,7 @@ from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.tenants import customer_of
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.offered import offered_to_customer
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
 from girginosvm.features.backup.cluster_restore.lines import Lines, other_line_text
 from girginosvm.features.backup.vm_backup.records import StoredBackup
@@ -18,6 +19,7 @@ from girginosvm.features.backup.vm_restore.older_backups import log_remarks, new
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
 from girginosvm.features.backup.vm_restore.task import Fallback, as_stored
 from girginosvm.features.storage.pool.service import get_pool
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.vm import tasks
@@ -63,13 +65,10 @@ def _in_offered_pools(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> 
     """Put a disk of a tenant's new VM into the pool that a creation would get, unless its own one is offered."""
     if request.replace or not request.for_tenant:
         return request
-    pools = tx.column(
-        "SELECT object FROM offer WHERE customer IN ('', ?) AND kind = 'pool'"
-        " ORDER BY customer DESC, created_index, id",
-        (customer_of(tx.actor),),
-    )
-    offered = [get_pool(tx, pool).name for pool in pools] or ["default"]
-    return replace(request, pools={disk.pool: offered[0] for disk in backup.spec.disks if disk.pool not in offered})
+    default = get_pool(tx, Defaults.for_actor(tx, tx.actor, backup.project, backup.spec.options.plan).require("pool"))
+    offered = [get_pool(tx, pool).name for pool in offered_to_customer(tx, "pool", customer_of(tx.actor))]
+    moved = [disk.pool for disk in backup.spec.disks if disk.pool not in (default.name, *offered)]
+    return replace(request, pools=dict.fromkeys(moved, default.name))
 
 
 def damage_remarks(backup: StoredBackup) -> list[Message]:

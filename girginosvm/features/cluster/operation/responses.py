@@ -5,6 +5,7 @@ import msgspec
 from girginosvm.core.backup.transfer_rate import Transfer
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.shared.vm_summary import VmSummary
 
 
 class OperationRemark(msgspec.Struct, frozen=True):
@@ -55,7 +56,7 @@ class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     """The request was accepted. ``operation`` ends when the VM's node has carried it out. ``waits_for``: name of the
     node if it is unreachable; the request is then carried out when the node is back. ``warnings``: for a start, a
     hard placement rule that it breaks, and then the VMs before this one in its start order that do not run.
-    ``warnings_said``: code and values of the warning about a rule."""
+    ``warnings_said``: code and values of the warning about a rule. ``summary``: what a new VM has got."""
 
     vm: str
     operation: str
@@ -63,3 +64,4 @@ class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     waits_for: str = ""
     warnings: tuple[str, ...] = ()
     warnings_said: tuple[Message, ...] = ()
+    summary: VmSummary | None = None

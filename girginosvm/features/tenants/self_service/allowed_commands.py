@@ -66,6 +66,7 @@ class _Rule(NamedTuple):
     fields: str
     check: Callable[[Tx, Customer, Any], None] | None = None
     later_fields: str = ""
+    level_5_fields: str = ""
 
 
 def check(tx: Tx, command: Command) -> None:
@@ -86,7 +87,12 @@ def check(tx: Tx, command: Command) -> None:
 
 @since(level=4, before=lambda tx, rule: list[str]())
 def _later_fields(tx: Tx, rule: _Rule) -> list[str]:
-    return rule.later_fields.split()
+    return [*rule.later_fields.split(), *_level_5_fields(tx, rule)]
+
+
+@since(level=5, before=lambda tx, rule: list[str]())
+def _level_5_fields(tx: Tx, rule: _Rule) -> list[str]:
+    return rule.level_5_fields.split()
 
 
 def checks_its_tenant(kind: type[Command]) -> bool:
@@ -269,7 +275,10 @@ RULES: Final[dict[type[Command], _Rule]] = {
     AddSshKeys: _Rule("vm keys user"),
     ChangeVm: _Rule("vm plan iso boot", _check_change, later_fields="name"),
     CreateVm: _Rule(
-        "name project plan image network pool location ssh_keys user_data", _check_creation, later_fields="password"
+        "name project plan image network pool location ssh_keys user_data",
+        _check_creation,
+        later_fields="password",
+        level_5_fields="firewall protect",
     ),
     GrowDisk: _Rule("vm size_gb", _check_growth),
     DestroyVm: _Rule("vm purge force", _require_self_service),

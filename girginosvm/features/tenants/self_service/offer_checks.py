@@ -14,7 +14,7 @@ from girginosvm.core.errors import Forbidden, field_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import find_project, resolve_project
 from girginosvm.features.access.grant.decision import resources_of
-from girginosvm.features.access.grant.offered import SharedKind, name_of_shared, needs_offers, usable
+from girginosvm.features.access.grant.offered import SharedKind, name_of_shared, needs_offers, short_list, usable
 from girginosvm.features.backup.vm_backup.service import get_readable_backup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.in_place import plan_in_place
@@ -41,7 +41,6 @@ _KIND_OF_RESOURCE: Final[dict[str, SharedKind]] = {
     "pool": "pool",
     "device-mapping": "device",
 }
-_MAX_NAMES: Final = 10
 
 
 class _Use(NamedTuple):
@@ -72,8 +71,7 @@ def not_offered(db: Database, kind: SharedKind, name: str, project: str, field: 
     names = list(usable(db, kind, project).values())
     hint = phrase("ask an administrator to offer it")
     if names and field:
-        listed = ", ".join([*names[:_MAX_NAMES], *(["..."] if len(names) > _MAX_NAMES else [])])
-        hint = phrase("ask an administrator to offer it, or name one of these: {names}", names=listed)
+        hint = phrase("ask an administrator to offer it, or name one of these: {names}", names=short_list(names))
     return Forbidden("not-offered", detail, hint=hint, errors=(field_error(f"/{field}", detail),) if field else ())
 
 

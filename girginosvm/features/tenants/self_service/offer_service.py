@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, get_args
 
-from girginosvm.features.access.grant.offered import name_of_shared
+from girginosvm.features.access.grant.offered import name_of_shared, offered_to_customer
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -18,8 +18,7 @@ KINDS: Final[tuple[OfferKind, ...]] = get_args(OfferKind)
 
 def offered(db: Database, kind: OfferKind, customer: str) -> list[str]:
     """Return the IDs of the objects that are offered to this customer: its own offers first, then the oldest."""
-    sql = "SELECT object FROM offer WHERE customer IN ('', ?) AND kind = ? ORDER BY customer DESC, created_index, id"
-    return list(dict.fromkeys(db.column(sql, (customer, kind))))
+    return offered_to_customer(db, kind, customer)
 
 
 def is_offered(db: Database, kind: OfferKind, object_id: str, customer: str) -> bool:

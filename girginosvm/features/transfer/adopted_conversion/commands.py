@@ -1,9 +1,10 @@
 """The command that converts an adopted VM, its preview and its task (docs/adr/0068-disks-that-change-owner.md)."""
 
-from typing import Annotated
+from typing import Annotated, Self
 
 import msgspec
 
+from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, SafetyCheckFailed
 from girginosvm.core.fields import NameOrId, VmRef, field
@@ -12,8 +13,11 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.transfer.adopted_conversion.interfaces import parse_address
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.records import Vm
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 
@@ -92,7 +96,7 @@ class ConvertVm(Command, frozen=True, kw_only=True):
     anti-spoofing filter that every VM has. `--dry-run` shows what it loses."""
 
     vm: VmRef
-    pool: Annotated[NameOrId, field("Storage pool for the copies.", resource="pool")] = "default"
+    pool: Annotated[str, field("Storage pool for the copies; empty: the default.", resource="pool", max_length=63)] = ""
     networks: Annotated[
         tuple[NameOrId, ...],
         field(
@@ -111,6 +115,10 @@ class ConvertVm(Command, frozen=True, kw_only=True):
     def validate(self) -> None:
         for address in self.addresses:
             parse_address(address)
+
+    def with_defaults(self, reader: Reader, actor: Actor) -> Self:
+        project = get_vm(reader, self.vm).project
+        return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, project).require("pool"))
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = tasks.get_idle_vm(tx, self.vm)

@@ -1,7 +1,10 @@
 """The requests that read the VMs of a host. Each import is a log entry of its own, since one could not hold all."""
 
-from typing import Annotated, Final
+from typing import Annotated, Final, Self
 
+import msgspec
+
+from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, action
 from girginosvm.core.fields import field
 from girginosvm.features.transfer.host_import.responses import HostVms
@@ -13,6 +16,8 @@ from girginosvm.features.transfer.vm_import.fields import (
     OtherPool,
     SignInFields,
 )
+from girginosvm.features.vm.defaults.resolver import Defaults
+from girginosvm.state.reader import Reader
 
 MAX_VMS: Final = 500
 HostAddress = Annotated[
@@ -43,7 +48,7 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
     all: Annotated[bool, field("All VMs of the host; --vm then only gives new names.")] = False
     project: Annotated[str, field("Project that the VMs belong to.", min_length=1, max_length=63)] = "default"
     node: Annotated[str, field("Node for all VMs; empty: the cluster chooses.", resource="node", max_length=63)] = ""
-    pool: OtherPool = "default"
+    pool: OtherPool = ""
     pools: Annotated[tuple[Entry, ...], field(POOL_MAP_HELP, flag="map-pool", max_length=64)] = ()
     network: OtherNetwork = ""
     networks: NetworkMap = ()
@@ -56,6 +61,9 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
             max_length=4 * MAX_VMS,
         ),
     ] = ()
+
+    def with_defaults(self, reader: Reader, actor: Actor) -> Self:
+        return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, self.project).require("pool"))
 
 
 @action(

@@ -1,16 +1,19 @@
 """The fields that several requests of an import have."""
 
 from collections.abc import Sequence
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, Self
 
 import msgspec
 
+from girginosvm.core.access import Actor
 from girginosvm.core.action import Request
 from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import MESSAGES, Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm.defaults.resolver import Defaults
+from girginosvm.state.reader import Reader
 
 ImportRef = Annotated[
     str,
@@ -43,7 +46,7 @@ NetworkMap = Annotated[
     ),
 ]
 OtherPool = Annotated[
-    str, field("Pool of all disks that are not mapped.", resource="pool", min_length=1, max_length=63)
+    str, field("Pool of all disks that are not mapped; empty: the default.", resource="pool", max_length=63)
 ]
 POOL_MAP_HELP: Final = "STORAGE=POOL: put the disks of the source's storage or datastore STORAGE into POOL."
 
@@ -125,7 +128,7 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     name: Annotated[Name, field("Name of the new VM. Unique within the project.")]
     project: Annotated[str, field("Project that the VM belongs to.", min_length=1, max_length=63)] = "default"
     node: Annotated[str, field("Node for the VM; empty: the cluster chooses one.", resource="node", max_length=63)] = ""
-    pool: OtherPool = "default"
+    pool: OtherPool = ""
     vcpu: Annotated[int, field("Number of virtual CPUs; 0: as the source.", ge=0, le=512)] = 0
     memory_mb: Annotated[
         int, field("Memory size; 0: as the source.", ge=0, le=16 * 1024 * 1024, flag="memory", unit="MiB")
@@ -182,6 +185,9 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
         ),
     ] = ()
     pools: Annotated[tuple[Entry, ...], field(POOL_MAP_HELP, flag="map-pool", max_length=64, since=2)] = ()
+
+    def with_defaults(self, reader: Reader, actor: Actor) -> Self:
+        return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, self.project).require("pool"))
 
     def disk_choice(self) -> DiskChoice:
         """Return what the request says about the disks of the source."""

@@ -22,8 +22,12 @@ from girginosvm.features.network.network.records import (
     networks_on_bridge,
 )
 from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid_field, parse_map
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.hardware.interfaces import MAX_INTERFACES
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _AUTO: Final = "auto"
 _NONE: Final = "none"
@@ -62,7 +66,7 @@ def source_nics(source: SourceVm) -> tuple[SourceNic, ...]:
 
 
 def plan_interfaces(
-    db: Database, source: SourceVm, choices: ImportChoices, *, is_alone: bool = True
+    db: Reader | Tx, source: SourceVm, choices: ImportChoices, *, is_alone: bool = True
 ) -> list[NewInterface]:
     """Return the interfaces that the VM gets. Raises the reason if a network or an address does not fit.
 
@@ -90,7 +94,7 @@ def plan_interfaces(
 
 
 def _choose_networks(
-    db: Database, nics: Sequence[SourceNic], choices: ImportChoices, is_alone: bool
+    db: Reader | Tx, nics: Sequence[SourceNic], choices: ImportChoices, is_alone: bool
 ) -> dict[int, Network]:
     """Separate networks of the source are never joined unless the user says so."""
     mapped, networks = parse_map("networks", choices.networks, [nic.network for nic in nics]), {}
@@ -103,7 +107,7 @@ def _choose_networks(
             network = network_named(db, name) or find_network(db, name)
             detail = phrase("there is no network {name}", name=name)
         else:
-            network = _namesake(db, nic) or (network_named(db, "default") if has_one_network else None)
+            network = _namesake(db, nic) or (_default_network(db, choices.project) if has_one_network else None)
             detail = phrase(
                 "choose a network for {name} of the source, with --map-network or --network", name=nic.network
             )
@@ -111,6 +115,11 @@ def _choose_networks(
             raise NotFound("network-missing", detail, hint="girginosvm net list")
         networks[number] = network
     return networks
+
+
+@since(level=5, before=lambda db, _: network_named(db, "default"))
+def _default_network(db: Reader | Tx, project: str) -> Network | None:
+    return find_network(db, Defaults(db, project).choose("network").value)
 
 
 def _namesake(db: Database, nic: SourceNic) -> Network | None:

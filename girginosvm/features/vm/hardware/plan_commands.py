@@ -11,6 +11,15 @@ from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.vm_defaults.fields import (
+    DefaultFirewall,
+    DefaultNetwork,
+    DefaultPool,
+    DefaultProtection,
+    changed_defaults,
+)
+from girginosvm.features.access.vm_defaults.records import shown_defaults
+from girginosvm.features.access.vm_defaults.service import change_defaults, forget_plan
 from girginosvm.features.vm.hardware.plan_service import DEDICATED_PREFIX, Plan, get_plan, store_nesting
 from girginosvm.features.vm.order.service import PlanContents, store_contents
 from girginosvm.state.tx import Tx
@@ -75,7 +84,7 @@ class AddPlan(Command, frozen=True, kw_only=True):
     "POST /v1/plans/{plan}/settings",
     cli="plan set",
     permission="plan.change",
-    summary="Change the size or the limits of a plan",
+    summary="Change the size or the limits of a plan, or the defaults of its new VMs",
     audit="change plan {plan}",
     response=Plan,
     levels=(3, 5),
@@ -105,13 +114,18 @@ class ChangePlan(Command, frozen=True, kw_only=True):
         field("Mbit per second for each interface and direction; 0: no limit."),
     ] = None
     nested: Nested = None
+    pool: Annotated[DefaultPool, field("", since=2)] = None
+    network: Annotated[DefaultNetwork, field("", since=2)] = None
+    firewall: Annotated[DefaultFirewall, field("", since=2)] = None
+    protection: Annotated[DefaultProtection, field("", since=2)] = None
 
     def _changes(self) -> dict[str, int]:
         values = msgspec.structs.asdict(self)
-        return {name: value for name, value in values.items() if name != "plan" and value is not None}
+        others = ("plan", *changed_defaults(self))
+        return {name: value for name, value in values.items() if name not in others and value is not None}
 
     def validate(self) -> None:
-        if not self._changes():
+        if not (self._changes() or changed_defaults(self)):
             hint = phrase("girginosvm plan set --help lists the settings")
             raise Invalid("body-invalid", phrase("nothing to change"), hint=hint)
 
@@ -120,9 +134,11 @@ class ChangePlan(Command, frozen=True, kw_only=True):
         _check_memory(plan.name, self.memory_mb or plan.memory_mb)
         for column, value in changes.items():
             tx.execute(f"UPDATE plan SET {column} = ? WHERE name = ?", (int(value), plan.name))
-        what = ", ".join(f"{name}={value}" for name, value in changes.items())
-        tx.event("plan.changed", "plan", plan.name, event_text("plan.changed", name=plan.name, what=what))
-        return get_plan(tx, plan.name)
+        change_defaults(tx, "plan", changed_defaults(self), owner=plan.name, name=plan.name)
+        if changes or not changed_defaults(self):
+            what = ", ".join(f"{name}={value}" for name, value in changes.items())
+            tx.event("plan.changed", "plan", plan.name, event_text("plan.changed", name=plan.name, what=what))
+        return msgspec.structs.replace(get_plan(tx, plan.name), defaults=shown_defaults(tx, "plan", plan.name))
 
 
 @action(
@@ -143,6 +159,7 @@ class RemovePlan(Command, frozen=True, kw_only=True):
         get_plan(tx, self.plan)
         tx.execute("DELETE FROM plan WHERE name = ?", (self.plan,))
         store_contents(tx, self.plan, PlanContents())
+        forget_plan(tx, self.plan)
         tx.event("plan.removed", "plan", self.plan, event_text("plan.removed", name=self.plan))
         return {"plan": self.plan}
 

@@ -10,6 +10,7 @@ from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.host.host_types import Limits
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.vm_defaults.records import VmDefaults
 from girginosvm.features.cluster.processor.allocation import Demand
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -27,7 +28,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     Only the list of plans has the other fields. ``snapshots`` and ``backups``: how many of them tenants can make of
     each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes.
-    ``devices``: the mapping of each host device. ``backup_policies``: the enabled ones that select the plan."""
+    ``devices``: the mapping of each host device. ``backup_policies``: the enabled ones that select the plan.
+    ``defaults``: those for its new VMs; missing if it has none."""
 
     name: str
     dedicated: bool
@@ -45,6 +47,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     locations: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     devices: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     backup_policies: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    defaults: VmDefaults | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def limits(self) -> Limits:

@@ -1,7 +1,10 @@
 """Commands that create and delete VMs."""
 
-from typing import Annotated
+from typing import Annotated, Self
 
+import msgspec
+
+from girginosvm.core.access import Actor
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, Invalid, SafetyCheckFailed, field_error
 from girginosvm.core.fields import VmRef, field
@@ -26,6 +29,7 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.image.ownership import require_usable_in
 from girginosvm.features.storage.pool import expiry
 from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.order.creation import record_order
 from girginosvm.features.vm.repair.root_password_service import store_password
 from girginosvm.features.vm.vm.desired_state import tap_name
@@ -41,6 +45,7 @@ from girginosvm.features.vm.vm.rows import check_name_free, insert_vm
 from girginosvm.features.vm.vm.service import get_vm, group_members_by_node, request_change, save_placement
 from girginosvm.features.vm.vm.tasks import require_complete_disks
 from girginosvm.state import removals
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 # Version 1 of the command has a lower limit for the encrypted user-data.
@@ -73,6 +78,11 @@ class CreateVm(NewVmFields, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         parse_authorized_keys(self.ssh_keys)
+
+    def with_defaults(self, reader: Reader, actor: Actor) -> Self:
+        defaults = Defaults.for_actor(reader, actor, self.project, self.plan)
+        network = self.network or defaults.require("network")
+        return msgspec.structs.replace(self, **defaults.fill(self, network))
 
     def needs_version(self) -> int:
         needs_v2 = len(self.user_data) > _MAX_USER_DATA_CHARS_V1 or any(has_options(key) for key in self.ssh_keys)

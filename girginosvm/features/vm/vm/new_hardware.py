@@ -84,8 +84,14 @@ class NewVmFields(Command, frozen=True, kw_only=True):
         ),
     ] = 0
     network: Annotated[
-        str, field("Network of the first interface.", resource="network", max_length=63, form={"group": "network"})
-    ] = "default"
+        str,
+        field(
+            "Network of the first interface; empty: the default.",
+            resource="network",
+            max_length=63,
+            form={"group": "network"},
+        ),
+    ] = ""
     address: Annotated[
         str,
         field(
@@ -101,11 +107,21 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     ] = ""
     firewall: Annotated[
         Literal["auto", "open", "web", "db", "ssh-only", "locked"],
-        field("Preset of the firewall; auto: that of the network.", since=2, form={"group": "network"}),
+        field(
+            "Preset of the firewall; auto: the default, or else that of the network.",
+            since=2,
+            form={"group": "network"},
+        ),
     ] = "auto"
     pool: Annotated[
-        str, field("Storage pool for the first disk.", resource="pool", max_length=63, form={"group": "size"})
-    ] = "default"
+        str,
+        field(
+            "Storage pool for the first disk; empty: the default.",
+            resource="pool",
+            max_length=63,
+            form={"group": "size"},
+        ),
+    ] = ""
     full_copy: Annotated[
         bool,
         field(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Invalid, NotFound
@@ -12,11 +12,11 @@ from girginosvm.core.tenant_actions import TenantCommand
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.tenants.self_service import limits, ownership, request_cost
-from girginosvm.features.tenants.self_service.offer_service import offered
 from girginosvm.features.tenants.self_service.routes.common import OwnProject, OwnVm, first_project, vm_change
 from girginosvm.features.tenants.self_service.routes.guest import FirstPassword
 from girginosvm.features.tenants.self_service.routes.networks import require_same_project
 from girginosvm.features.tenants.self_service.routes.ssh_keys import SavedKeys, SshKeys, chosen_keys
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
@@ -34,10 +34,14 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
     plan: _Plan
     image: Annotated[str, field("An offered image.", resource="image", min_length=1, max_length=63)]
     network: Annotated[
-        str, field("An offered network, or a VPC; empty: the first offered one.", resource="network", max_length=63)
+        str, field("An offered network, or a VPC; empty: the default.", resource="network", max_length=63)
     ] = ""
     location: Annotated[str, field("One of the plan's locations; empty: any of them.", max_length=40)] = ""
     project: OwnProject = ""
+    firewall: Annotated[
+        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
+        field("Preset of the firewall, which decides about incoming connections; auto: the default."),
+    ] = "auto"
     ssh_keys: SshKeys = ""
     saved_keys: SavedKeys = ()
     password: FirstPassword = ""
@@ -52,7 +56,8 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
         request_cost.require_self_service(reader, tenant.customer)
         usable = ownership.usable_networks(reader, tenant.customer)
-        network = next((each for each in usable if self.network in ("", each.id)), None)
+        chosen = self.network or self._default_network(reader, tenant)
+        network = next((each for each in usable if chosen in ("", each.id)), None)
         if network is None:
             raise NotFound("network-missing", phrase("there is no such network"))
         project = self.project or network.project or first_project(reader, tenant.customer)
@@ -64,11 +69,16 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
             location=self.location,
             image=self.image,
             network=network.id,
-            pool=next(iter(offered(reader, "pool", tenant.customer)), "default"),
             ssh_keys=chosen_keys(reader, tenant, self.saved_keys, self.ssh_keys),
             password=self.password,
             user_data=self.user_data,
+            firewall=self.firewall,
         )
+
+    def _default_network(self, reader: Reader, tenant: Tenant) -> str:
+        project = self.project or first_project(reader, tenant.customer)
+        choice = Defaults(reader, project, self.plan, customer=tenant.customer).choose("network")
+        return "" if choice.source == "only-one" else choice.value  # the VPCs of its other projects count, too
 
 
 @vm_change("POST /v1/vms/{vm}/resize", "Give a VM another plan")

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from girginosvm.core.errors import Conflict, HostError, Problem, ResourceExhausted, Unavailable
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.features.backup.vm_summary.placement_preview import PlacementPreview, PreviewPlacement
 from girginosvm.features.cluster.node.commands import CordonNode, SetFailureDomain, UncordonNode
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement import (
@@ -27,7 +28,6 @@ from girginosvm.features.cluster.node.placement_types import GroupMembers, Place
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.storage.pool.commands import AddPool
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.vm.placement_preview import PlacementPreview, PreviewPlacement
 from girginosvm.features.vm.vm.queries import ShowVm
 from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, Engine

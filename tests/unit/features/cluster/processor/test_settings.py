@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.features.administration.join.export import joining_vms
+from girginosvm.features.backup.vm_summary.placement_preview import PreviewPlacement
 from girginosvm.features.cluster.node.queries import ShowNode
 from girginosvm.features.cluster.processor.commands import ResetDefaultCpuModel, SetDefaultCpuModel
 from girginosvm.features.cluster.processor.compatibility import name_features
@@ -19,7 +20,6 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, RevertSnapshot
-from girginosvm.features.vm.vm.placement_preview import PreviewPlacement
 from girginosvm.features.vm.vm.queries import ShowVm
 from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import Engine

@@ -1,15 +1,25 @@
-"""Shows on which node a new VM would be placed now. Nothing is reserved: `vm create` decides again."""
+"""Shows on which node a new VM would be placed now, and what it would get.
 
-from typing import Annotated, Literal
+Nothing is reserved: `vm create` decides again.
+"""
+
+from typing import Annotated, Literal, Self
 
 import msgspec
 
+from girginosvm.core.access import Actor
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.features.backup.vm_summary import sentence
+from girginosvm.features.backup.vm_summary.backups import BackupChoice, BackupSubject, backup_choices
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import main_reason, summarize
+from girginosvm.features.network.firewall.rules import PRESETS
+from girginosvm.features.network.network.records import find_network
+from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.features.vm.vm.new_hardware import new_hardware, placement_request
 from girginosvm.features.vm.vm.responses import PlacementReason
@@ -20,13 +30,15 @@ from girginosvm.state.reader import Reader
 class PlacementPreview(msgspec.Struct, frozen=True, kw_only=True):
     """``node``: name of the node that the VM would be placed on. Empty if no node is suitable; ``code`` is then the
     error code that creating the VM would return. ``fit``: number of suitable nodes, of ``nodes`` in total. ``reasons``:
-    the result for each node."""
+    the result for each node. ``summary``: what the VM would get. ``backup_choices``: how it could be backed up."""
 
     node: str
     code: str
     fit: int
     nodes: int
     reasons: list[PlacementReason]
+    summary: VmSummary
+    backup_choices: list[BackupChoice]
 
 
 @action(
@@ -50,14 +62,23 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
             "Size of the first disk; 0: the smallest that the image allows.", ge=0, le=65536, flag="disk", unit="GiB"
         ),
     ] = 0
-    pool: Annotated[str, field("Storage pool for the first disk.", resource="pool", max_length=63)] = "default"
+    pool: Annotated[
+        str, field("Storage pool for the first disk; empty: the default.", resource="pool", max_length=63)
+    ] = ""
     firmware: Annotated[Literal["auto", "bios", "uefi"], field("Firmware; auto: the one that the image needs.")] = (
         "auto"
     )
     secure_boot: Annotated[bool, field("Use UEFI, and boot only signed systems.")] = False
     tpm: Annotated[bool, field("Add a virtual TPM 2.0.")] = False
     cpu_model: Annotated[str, field("Processor of the guest; empty: the cluster's default.", max_length=63)] = ""
-    network: Annotated[str, field("Network of the first interface.", resource="network", max_length=63)] = ""
+    network: Annotated[
+        str, field("Network of the first interface; empty: the default.", resource="network", max_length=63)
+    ] = ""
+    firewall: Annotated[
+        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
+        field("Preset of the firewall; auto: the default, or else that of the network."),
+    ] = "auto"
+    protect: Annotated[bool | None, field("Restart the VM on another node if its host fails.")] = None
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
     node: Annotated[
         str, field("Node to place the VM on; empty: the cluster chooses one.", resource="node", max_length=63)
@@ -69,19 +90,40 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         bool, field("Allow several VMs of the group on one node if no other node is suitable.")
     ] = False
 
+    def with_defaults(self, reader: Reader, actor: Actor) -> Self:
+        defaults = Defaults.for_actor(reader, actor, self.project, self.plan)
+        return msgspec.structs.replace(self, **defaults.fill(self, self.network or defaults.choose("network").value))
+
     def fetch(self, reader: Reader) -> PlacementPreview:
         image = images.get_ready_image(reader, self.image)
         pool = storage.pool_capacity(reader, self.pool)
         tags = tuple(self.tags.replace(",", " ").split())
-        create = CreateVm(name="", **msgspec.structs.asdict(self) | {"tags": tags})
+        fields = msgspec.structs.asdict(self) | {"tags": tags}
+        del fields["protect"]
+        create = CreateVm(name="", **fields)
         request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
         members = group_members_by_node(reader, self.project, self.anti_affinity, with_copies=True)
         result = nodes.preview_placement(reader, request, pool.nodes, members)
         candidates = result.candidates
+        node, fit = candidates[0].name if result.node else "", sum(not candidate.code for candidate in candidates)
+        network, subject = find_network(reader, self.network), BackupSubject(self.project, tags, self.plan)
+        preset = self.firewall if self.firewall != "auto" else network.firewall if network else "open"
+        summary = sentence.summarize(
+            reader,
+            node=node,
+            pools=[pool.name],
+            networks=[network.name] if network else [],
+            firewall=PRESETS[preset],
+            protect=bool(self.protect),
+            is_protected=bool(self.protect) and fit > 1,
+            backups=subject,
+        )
         return PlacementPreview(
-            node=candidates[0].name if result.node else "",
+            node=node,
+            summary=summary,
+            backup_choices=backup_choices(reader, subject),
             code="" if result.node else main_reason(candidates) if candidates else "no-node",
-            fit=sum(not candidate.code for candidate in candidates),
+            fit=fit,
             nodes=len(candidates),
             reasons=[
                 PlacementReason(reason.name, reason.text, reason.message_code, reason.values)

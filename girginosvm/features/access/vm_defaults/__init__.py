@@ -1,0 +1,1 @@
+"""The stored defaults for new VMs: of the cluster, of projects and of plans."""

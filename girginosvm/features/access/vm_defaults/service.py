@@ -1,0 +1,72 @@
+"""Changes the stored defaults."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.errors import Invalid, NotFound, field_error
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.vm_defaults.records import Scope, VmDefaults, shown_defaults, stored_defaults
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+def change_defaults(tx: Tx, scope: Scope, changes: dict[str, str], *, owner: str = "", name: str = "") -> None:
+    """Change some defaults of the cluster, or of the project or plan with the ID ``owner``, and log an event."""
+    if not changes:
+        return
+    if (pool := changes.get("pool")) and not tx.one("SELECT 1 FROM pool WHERE id = ?", (pool,)):
+        raise NotFound("pool-missing", phrase("there is no storage pool {name}", name=pool))
+    if network := changes.get("network"):
+        _require_usable_network(tx, network, name if scope == "project" else "")
+    _store(tx, scope, owner, msgspec.structs.replace(stored_defaults(tx, scope, owner), **changes))
+    shown = shown_defaults(tx, scope, owner) or VmDefaults()
+    what = ", ".join(f"{key}={getattr(shown, key) or '-'}" for key in changes)
+    text = event_text(f"vm-defaults.changed.{scope}", what=what, **({"name": name} if name else {}))
+    tx.event("vm-defaults.changed", scope, owner or tx.node, text)
+
+
+@since(level=5)
+def store_first_defaults(tx: Tx, pool: str, network: str) -> None:
+    """Make the first pool and network of a new cluster its defaults."""
+    _store(tx, "cluster", "", VmDefaults(pool=pool, network=network))
+
+
+def forget_plan(tx: Tx, plan: str) -> None:
+    """Remove the defaults of a plan, so that a later plan of the same name begins without any."""
+    _store(tx, "plan", plan, VmDefaults())
+
+
+def forget_project(tx: Tx, project: str) -> None:
+    """Remove the defaults of a project."""
+    _store(tx, "project", project, VmDefaults())
+
+
+def forget_pool(tx: Tx, pool: str) -> None:
+    """Remove a pool from all defaults."""
+    tx.execute("UPDATE vm_default SET pool = '' WHERE pool = ?", (pool,))
+
+
+def forget_network(tx: Tx, network: str) -> None:
+    """Remove a network from all defaults."""
+    tx.execute("UPDATE vm_default SET network = '' WHERE network = ?", (network,))
+
+
+def _store(tx: Tx, scope: Scope, owner: str, defaults: VmDefaults) -> None:
+    tx.execute("DELETE FROM vm_default WHERE scope = ? AND owner = ?", (scope, owner))
+    if defaults != VmDefaults():
+        tx.insert("vm_default", scope=scope, owner=owner, **msgspec.structs.asdict(defaults))
+
+
+def _require_usable_network(tx: Tx, network: str, project: str) -> None:
+    row = tx.one("SELECT name, project FROM network WHERE id = ?", (network,))
+    if row is None:
+        raise NotFound("network-missing", phrase("there is no network {name}", name=network))
+    if row["project"] not in ("", project):
+        detail = phrase(
+            "network {name} belongs to project {project}, and can be the default only of that project",
+            name=row["name"],
+            project=row["project"],
+        )
+        raise Invalid("body-invalid", detail, errors=(field_error("/network", detail),))

@@ -1,0 +1,1 @@
+"""Says in one sentence where a VM runs, and whether it is protected, backed up and reachable."""

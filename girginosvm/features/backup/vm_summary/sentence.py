@@ -1,0 +1,78 @@
+"""Puts the facts of a VM into one sentence."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies
+from girginosvm.features.network.firewall.rules import PRESETS, FirewallPolicy
+from girginosvm.features.shared.vm_summary import BackupSchedule, VmSummary
+from girginosvm.state.records import Database
+
+_BACKUPS: Final[dict[BackupSchedule, Message]] = {
+    "": phrase("not backed up"),
+    "hourly": phrase("backed up hourly"),
+    "nightly": phrase("backed up nightly"),
+    "daily": phrase("backed up daily"),
+    "weekly": phrase("backed up weekly"),
+    "other": phrase("backed up on a schedule"),
+}
+_FIREWALLS: Final = {
+    "open": phrase("all ports open"),
+    "web": phrase("HTTP and HTTPS open"),
+    "db": phrase("database ports open to its own network"),
+    "ssh-only": phrase("SSH open"),
+    "custom": phrase("with its own firewall rules"),
+}
+
+
+def summarize(
+    db: Database,
+    *,
+    node: str,
+    pools: Iterable[str],
+    networks: Iterable[str],
+    firewall: FirewallPolicy,
+    protect: bool,
+    is_protected: bool,
+    backups: BackupSubject | None,
+) -> VmSummary:
+    """Return the summary of a VM, from the names of its node, pools and networks.
+
+    ``is_protected`` is false while a VM with ``protect`` has no standby node. ``backups`` is None if the VM cannot be
+    backed up.
+    """
+    pools, networks = tuple(dict.fromkeys(pools)), tuple(dict.fromkeys(networks))
+    policies = selecting_policies(db, backups) if backups else []
+    preset = next((name for name, policy in PRESETS.items() if policy == firewall), "custom")
+    accepts = _accepts_connections(firewall)
+    parts = [
+        phrase("On {node}", node=node) if node else phrase("On no node"),
+        *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
+        phrase("on network {networks}", networks=" + ".join(networks)) if networks else phrase("on no managed network"),
+        phrase("protected") if is_protected else phrase("not protected yet") if protect else phrase("not protected"),
+        _BACKUPS[schedule_of(policies)],
+        _FIREWALLS[preset] if accepts else phrase("accepts no incoming connection"),
+    ]
+    sentence = Message(phrase("{facts}.", facts="").code, {"facts": parts})
+    return VmSummary(
+        node=node,
+        pools=pools,
+        networks=networks,
+        firewall=preset,
+        accepts_connections=accepts,
+        protect=protect,
+        backup_policies=tuple(policy.name for policy in policies),
+        backup_schedule=schedule_of(policies),
+        says=sentence.text,
+        said=sentence,
+    )
+
+
+def _accepts_connections(policy: FirewallPolicy) -> bool:
+    """A security group counts as open: its rules can change."""
+    has_rule = any(rule.direction == "in" and rule.action == "accept" for rule in policy.rules)
+    return policy.default_in == "accept" or has_rule or bool(policy.groups)

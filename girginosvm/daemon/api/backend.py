@@ -25,6 +25,7 @@ from girginosvm.daemon.api.center_promotion import check_center_opened
 from girginosvm.daemon.api.consoles import Consoles
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.image_downloads import download_image
+from girginosvm.daemon.api.new_vm_answers import NEW_VM_COMMANDS, with_summary
 from girginosvm.daemon.api.operation_progress import OperationProgress
 from girginosvm.daemon.api.project_rights import explanations, hints
 from girginosvm.daemon.api.project_rights.admission import actor_for_handler, authorize_action
@@ -172,6 +173,8 @@ class ApiBackend:
             )
         if isinstance(command, PromoteCenter):
             await check_center_opened(self._context.read, self._applied_index, result.value["node"])
+        if isinstance(command, NEW_VM_COMMANDS):
+            return await self._context.read(lambda reader: with_summary(reader, result))
         return result
 
     async def query(self, query: Query, actor: Actor, *, min_index: int, fresh: bool) -> Result:

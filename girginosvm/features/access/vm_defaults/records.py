@@ -21,18 +21,12 @@ class VmDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def stored_defaults(db: Database, scope: Scope, owner: str = "") -> VmDefaults:
-    """Return defaults with the IDs of pool and network. ``owner`` is the ID of the project or the name of the plan."""
+    """Return the defaults of one place. ``owner`` is the ID of the project or the name of the plan."""
     row = db.one("SELECT * FROM vm_default WHERE scope = ? AND owner = ?", (scope, owner))
     return msgspec.convert(row or {}, VmDefaults)
 
 
 def shown_defaults(db: Database, scope: Scope, owner: str = "") -> VmDefaults | msgspec.UnsetType:
-    """Return defaults with the names of pool and network, or UNSET if none is set."""
+    """Return defaults for an answer: UNSET if none is set, so that answers of released commands stay as they were."""
     stored = stored_defaults(db, scope, owner)
-    if stored == VmDefaults():
-        return msgspec.UNSET
-    return msgspec.structs.replace(
-        stored,
-        pool=db.value("SELECT name FROM pool WHERE id = ?", (stored.pool,)) or "",
-        network=db.value("SELECT name FROM network WHERE id = ?", (stored.network,)) or "",
-    )
+    return msgspec.UNSET if stored == VmDefaults() else stored

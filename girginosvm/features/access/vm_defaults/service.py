@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import msgspec
 
 from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.vm_defaults.records import Scope, VmDefaults, shown_defaults, stored_defaults
+from girginosvm.features.access.vm_defaults.records import Scope, VmDefaults, stored_defaults
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 
 def change_defaults(tx: Tx, scope: Scope, changes: dict[str, str], *, owner: str = "", name: str = "") -> None:
-    """Change some defaults of the cluster, or of the project or plan with the ID ``owner``, and log an event."""
+    """Change some defaults of the cluster, or of the project or plan with the ID ``owner``, and log an event.
+
+    ``changes`` has the IDs of pool and network.
+    """
     if not changes:
         return
-    if (pool := changes.get("pool")) and not tx.one("SELECT 1 FROM pool WHERE id = ?", (pool,)):
-        raise NotFound("pool-missing", phrase("there is no storage pool {name}", name=pool))
+    changes = dict(changes)
+    if pool := changes.get("pool"):
+        changes["pool"] = _pool_name(tx, pool)
     if network := changes.get("network"):
-        _require_usable_network(tx, network, name if scope == "project" else "")
+        changes["network"] = _network_name(tx, network, name if scope == "project" else "")
     _store(tx, scope, owner, msgspec.structs.replace(stored_defaults(tx, scope, owner), **changes))
-    shown = shown_defaults(tx, scope, owner) or VmDefaults()
-    what = ", ".join(f"{key}={getattr(shown, key) or '-'}" for key in changes)
+    what = ", ".join(f"{key}={value or '-'}" for key, value in changes.items())
     text = event_text(f"vm-defaults.changed.{scope}", what=what, **({"name": name} if name else {}))
     tx.event("vm-defaults.changed", scope, owner or tx.node, text)
 
@@ -45,12 +51,21 @@ def forget_project(tx: Tx, project: str) -> None:
 
 def forget_pool(tx: Tx, pool: str) -> None:
     """Remove a pool from all defaults."""
-    tx.execute("UPDATE vm_default SET pool = '' WHERE pool = ?", (pool,))
+    tx.execute("UPDATE vm_default SET pool = '' WHERE pool = (SELECT name FROM pool WHERE id = ?)", (pool,))
 
 
 def forget_network(tx: Tx, network: str) -> None:
     """Remove a network from all defaults."""
-    tx.execute("UPDATE vm_default SET network = '' WHERE network = ?", (network,))
+    tx.execute("UPDATE vm_default SET network = '' WHERE network = (SELECT name FROM network WHERE id = ?)", (network,))
+
+
+@contextmanager
+def keeping_defaults(tx: Tx) -> Iterator[None]:
+    """Keep the defaults while a pool or network is removed that another one of the same name will replace."""
+    rows = tx.all("SELECT pool, network, scope, owner FROM vm_default ORDER BY scope, owner")
+    yield
+    for row in rows:
+        tx.execute("UPDATE vm_default SET pool = ?, network = ? WHERE scope = ? AND owner = ?", tuple(row.values()))
 
 
 def _store(tx: Tx, scope: Scope, owner: str, defaults: VmDefaults) -> None:
@@ -59,7 +74,14 @@ def _store(tx: Tx, scope: Scope, owner: str, defaults: VmDefaults) -> None:
         tx.insert("vm_default", scope=scope, owner=owner, **msgspec.structs.asdict(defaults))
 
 
-def _require_usable_network(tx: Tx, network: str, project: str) -> None:
+def _pool_name(tx: Tx, pool: str) -> str:
+    name: str | None = tx.value("SELECT name FROM pool WHERE id = ?", (pool,))
+    if name is None:
+        raise NotFound("pool-missing", phrase("there is no storage pool {name}", name=pool))
+    return name
+
+
+def _network_name(tx: Tx, network: str, project: str) -> str:
     row = tx.one("SELECT name, project FROM network WHERE id = ?", (network,))
     if row is None:
         raise NotFound("network-missing", phrase("there is no network {name}", name=network))
@@ -70,3 +92,4 @@ def _require_usable_network(tx: Tx, network: str, project: str) -> None:
             project=row["project"],
         )
         raise Invalid("body-invalid", detail, errors=(field_error("/network", detail),))
+    return str(row["name"])

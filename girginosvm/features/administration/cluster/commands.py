@@ -53,15 +53,15 @@ class InitCluster(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, bool]:
         if tx.one("SELECT 1 FROM event WHERE kind = 'cluster.founded' LIMIT 1"):
             raise Conflict("founded", phrase("the cluster already exists"))
-        pool = AddPool(name="default", path=self.pool_path, reserve_percent=self.reserve_percent).apply(tx)
-        network = AddNetwork(
+        AddPool(name="default", path=self.pool_path, reserve_percent=self.reserve_percent).apply(tx)
+        AddNetwork(
             name="default",
             kind="nat",
             bridge="br-nat",
             cidr=self.nat_cidr,
             gateway=self.nat_gateway,
         ).apply(tx)
-        store_first_defaults(tx, pool["pool"], network["network"])
+        store_first_defaults(tx, pool="default", network="default")
         events.set_retention(tx, events.Retention(self.event_days, self.operation_days))
         tx.event("cluster.founded", "cluster", tx.node, event_text("cluster.founded"))
         return {"founded": True}

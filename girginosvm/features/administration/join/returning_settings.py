@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import Annotated
 
 import msgspec
@@ -10,6 +11,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import Name, field
 from girginosvm.core.holdings import Kind
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.access.vm_defaults.service import keeping_defaults
 from girginosvm.features.administration.join.conflicts import find_network_conflict, find_pool_conflict
 from girginosvm.features.backup.cluster_restore.notes import add_note
 from girginosvm.features.cluster.membership.responses import NodeInventory
@@ -59,10 +61,10 @@ class ReturnSettings(Command, frozen=True, kw_only=True):
             if find_network_conflict(tx, network, self.used):
                 for other in all_networks(tx):
                     if other.name == network.name or other.bridge == network.bridge:
-                        self._remove_unused(tx, "network", other.id, other.name)
+                        self._remove_unused(tx, "network", other.id, other.name, is_namesake=other.name == network.name)
         for pool in self.used.pools:
             if find_pool_conflict(tx, pool) and (existing := find_pool_by_name(tx, pool.name)):
-                self._remove_unused(tx, "pool", existing.id, existing.name)
+                self._remove_unused(tx, "pool", existing.id, existing.name, is_namesake=True)
         return {"node": self.node}
 
     def _add_group(self, tx: Tx, group: ReturningGroup) -> None:
@@ -75,8 +77,9 @@ class ReturnSettings(Command, frozen=True, kw_only=True):
             text = event_text("group.differs", name=group.name, node=self.name)
             tx.event("group.differs", "group", existing.id, text, rules=rules)
 
-    def _remove_unused(self, tx: Tx, kind: Kind, object_id: str, name: str) -> None:
+    def _remove_unused(self, tx: Tx, kind: Kind, object_id: str, name: str, *, is_namesake: bool) -> None:
         if removals.find_obstacle(tx, tx.holdings, kind, object_id) is None:
-            removals.delete(tx, kind, object_id)
+            with keeping_defaults(tx) if is_namesake else nullcontext():
+                removals.delete(tx, kind, object_id)
             add_note(tx, kind, name, self.name)
             tx.event(f"{kind}.replaced", kind, object_id, event_text(f"{kind}.replaced", name=name, node=self.name))

@@ -10,7 +10,7 @@ from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.storage.pool.records import Pool, find_pool
+from girginosvm.features.storage.pool.records import Pool, find_pool_by_name
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.defaults.resolver import cluster_defaults
 from girginosvm.features.vm.vm.records import disks_of
@@ -29,7 +29,7 @@ def scratch_pool(reader: Reader, vm: str) -> Pool:
     Local ones come first: a node that fails would leave its files in a shared pool.
     """
     pools = [get_pool(reader, disk.pool) for disk in disks_of(reader, vm)]
-    pools += filter(None, [find_pool(reader, cluster_defaults(reader).pool)])
+    pools += filter(None, [find_pool_by_name(reader, cluster_defaults(reader).pool)])
     pools += reader.load(Pool, "SELECT * FROM pool ORDER BY name")
     for pool in sorted(pools, key=lambda each: each.kind.reach != "node"):
         if pool.kind.holds_files:

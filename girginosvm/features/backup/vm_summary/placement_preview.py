@@ -98,9 +98,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         image = images.get_ready_image(reader, self.image)
         pool = storage.pool_capacity(reader, self.pool)
         tags = tuple(self.tags.replace(",", " ").split())
-        fields = msgspec.structs.asdict(self) | {"tags": tags}
-        del fields["protect"]
-        create = CreateVm(name="", **fields)
+        create = CreateVm(name="", **msgspec.structs.asdict(self) | {"tags": tags})
         request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
         members = group_members_by_node(reader, self.project, self.anti_affinity, with_copies=True)
         result = nodes.preview_placement(reader, request, pool.nodes, members)

@@ -8,6 +8,7 @@ from girginosvm.features.backup.vm_summary.backups import BackupSubject
 from girginosvm.features.backup.vm_summary.sentence import summarize
 from girginosvm.features.network.firewall.records import NO_FIREWALL, find_firewall
 from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.protection.service import is_protected
 from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.vm.vm.options import get_options
@@ -26,7 +27,7 @@ def summary_of(reader: Reader, vm: str) -> VmSummary:
         pools=reader.column("SELECT name FROM vm_disk JOIN pool ON pool.id = pool WHERE vm = ? ORDER BY n", (vm,)),
         networks=[nic.network.name for nic in interfaces_of(reader, vm)],
         firewall=(find_firewall(reader, vm) or NO_FIREWALL).policy_at(reader.log_time_ms),
-        protect=is_protected(reader, vm),
+        protect=wishes.is_wanted(reader, vm) or is_protected(reader, vm),
         is_protected=is_protected(reader, vm),
         backups=None if row.adopted else subject,
     )

@@ -8,7 +8,4 @@ from girginosvm.state.records import Database
 
 def cluster_defaults(db: Database) -> VmDefaults:
     """Return the pool and the network that are named "default"."""
-    return VmDefaults(
-        pool=db.value("SELECT id FROM pool WHERE name = 'default'") or "",
-        network=db.value("SELECT id FROM network WHERE name = 'default'") or "",
-    )
+    return VmDefaults(pool="default", network="default")

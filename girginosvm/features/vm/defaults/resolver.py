@@ -35,7 +35,7 @@ class Choice(NamedTuple):
 
 @since(level=5, before=legacy.cluster_defaults)
 def cluster_defaults(db: Reader | Tx) -> VmDefaults:
-    """Return the defaults of the cluster, with IDs."""
+    """Return the defaults of the cluster."""
     return stored_defaults(db, "cluster")
 
 
@@ -61,7 +61,8 @@ class Defaults:
     def choose(self, kind: Kind) -> Choice:
         """Return the ID of the pool or network. For a tenant, the first offer comes before the cluster's default."""
         candidates = self._candidates(kind)
-        choices = self._choices(kind)
+        ids = {name: object_id for object_id, name in candidates.items()}
+        choices = [Choice(ids.get(name, ""), source) for name, source in self._choices(kind)]
         if self._customer:
             offers = [Choice(each, "offer") for each in offered_to_customer(self._db, kind, self._customer)]
             choices = [*(choice for choice in choices if choice.source != "cluster"), *offers, *choices]
@@ -98,6 +99,7 @@ class Defaults:
             "pool": request.pool or self.require("pool"),
             "network": network,
             "firewall": preset.value if is_stored else request.firewall,
+            "protect": (self.protection().value == "on" or None) if request.protect is None else request.protect,
         }
 
     def _choices(self, setting: str) -> list[Choice]:

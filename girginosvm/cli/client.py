@@ -360,7 +360,7 @@ def with_query(path: str, query: dict[str, Any]) -> str:
 
 def _write_headers(key: str, reason: str) -> dict[str, str]:
     if not key.isascii() or not key.isprintable() or len(key) > 200:
-        raise CliError("Invalid", "", "invalid value for --key: use up to 200 printable ASCII characters")
+        raise CliError("Invalid", "", "invalid value for --idempotency-key: use up to 200 printable ASCII characters")
     if not reason.isprintable() or len(reason) > 200:
         raise CliError("Invalid", "", "invalid value for --why: use up to 200 printable characters without line breaks")
     headers = {"Idempotency-Key": key} if key else {}

@@ -264,6 +264,6 @@ def _add_retry_hint(error: CliError, key: str) -> None:
     if error.family != "Unknown" and error.code != "request-in-flight":
         return
     if key:
-        error.hint = f"repeat the command with --key {key}; it will not be applied twice"
+        error.hint = f"repeat the command with --idempotency-key {key}; it will not be applied twice"
     else:
         error.hint = "the change may have been applied; check the present state before you repeat the command"

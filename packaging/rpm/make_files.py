@@ -40,7 +40,7 @@ EXIT_STATUS: Final = (
     ("4", "Not found."),
     ("5", "Not possible in the present state."),
     ("7", "No quorum, or busy. Try again."),
-    ("8", "The outcome is unknown. The same --key can be sent again."),
+    ("8", "The outcome is unknown. The same --idempotency-key can be sent again."),
     ("9", "The host reported an error."),
     ("10", "Refused by a safety rule, or the confirmation is missing."),
     ("11", "The operation still runs."),

@@ -60,7 +60,9 @@ def test_files_of_releases_are_unchanged() -> None:
     files = [*GOLDEN.glob("center-archives/*"), *(file for release in RELEASED for file in files_of_release(release))]
     assert {str(file.relative_to(GOLDEN)): hashlib.sha256(file.read_bytes()).hexdigest() for file in files} == expected
     folders = {file.parent.name for file in files_of_release(PREVIOUS.version)}
-    assert folders == {"log", "data", "backups", "interface"}, "run tests/support/make_released_data.py"
+    assert folders == {"log", "data", "backups", "interface", "command-lines"}, (
+        "run tests/support/make_released_data.py"
+    )
 
 
 def test_step_that_is_added_to_a_released_level_is_found() -> None:

@@ -7,6 +7,7 @@ commit, and writes into ``tests/golden/``:
 * ``backups/``: a destination with backups of a VM and an archive of the center, one with their copies, and one of
   another cluster, for which the node is the second site; their key, and what they must contain;
 * ``interface/``: the list of ``public_interface.py``;
+* ``command-lines/``: the lines of ``command_lines.py``, each with its request;
 * ``released.sha256``: the checksums of these files and of the recorded log.
 
 Every later release has to open them: ``tests/integration/test_released_data.py`` and ``test_released_backups.py``.
@@ -27,7 +28,7 @@ from typing import Any
 
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
-from tests.support import public_interface
+from tests.support import command_lines, public_interface
 from tests.support.center_archives import recovery_key
 from tests.support.crash_cases import add_unmanaged_domain
 from tests.support.node_processes import Node, create_qcow2
@@ -356,11 +357,9 @@ def store_data_and_backups(root: Path, prefix: list[str]) -> None:
 
 
 def store_interface(prefix: list[str]) -> None:
-    listed = subprocess.run(
-        [*prefix, sys.executable, "-P", public_interface.__file__], stdout=subprocess.PIPE, check=True
-    )
-    (GOLDEN / "interface").mkdir(exist_ok=True)
-    (GOLDEN / f"interface/{PREVIOUS.version}.json.xz").write_bytes(lzma.compress(listed.stdout))
+    for folder, module in (("interface", public_interface), ("command-lines", command_lines)):
+        listed = subprocess.run([*prefix, sys.executable, "-P", module.__file__], stdout=subprocess.PIPE, check=True)
+        (GOLDEN / f"{folder}/{PREVIOUS.version}.json.xz").write_bytes(lzma.compress(listed.stdout))
 
 
 def main() -> int:

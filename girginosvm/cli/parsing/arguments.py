@@ -38,6 +38,8 @@ def parse(
     words, after_dashes = _split_at_double_dash(words)
     # An option that is a part of the command's name may stand anywhere, too.
     words = [word for word in words if not (word.startswith("--") and word in command["name"].split())]
+    if command["name"] == "storage pool add":
+        words = _with_meaning_of_key(words)
     options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
     unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
     values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}
@@ -73,6 +75,17 @@ def _move_to_shadowed_option(command: CliCommand, values: dict[str, Any], *, has
     option, positional = option_names.shadowed_option(command), next(iter(command["positionals"]), "")
     if option and has_positional and positional in values and option["name"] not in values:
         values[option["name"]] = values.pop(positional)
+
+
+def _with_meaning_of_key(words: list[str]) -> list[str]:
+    """Rename ``--key`` if a new pool is not on Ceph: it is then the idempotency key, as in releases up to 0.3.0."""
+    if any(word.startswith(("--ceph-", "--key-file", "--idempotency-key")) for word in words):
+        return words
+    if not any(
+        word.partition("=")[0] in ("--path", "--volume-group", "--thin-pool", "--disk", "--nfs") for word in words
+    ):
+        return words  # the monitors were forgotten, and Ceph's secret must not be stored as an idempotency key
+    return [re.sub(r"^--key(?==|$)", "--idempotency-key", word) for word in words]
 
 
 def _list_items(command: CliCommand, field: CommandField, given: list[Any], prog: str) -> list[Any]:

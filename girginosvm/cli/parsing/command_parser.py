@@ -46,7 +46,7 @@ class _Parser(argparse.ArgumentParser):
         hint = f"{self.prog} --help"
         if match := _ERROR_START.match(message):
             option, reason = self._as_typed(match[1].split("/")), message[match.end() :]
-            if reason.startswith("expected "):
+            if reason.startswith("expected one argument"):
                 message = f"{option} needs a value"
             elif reason.startswith("ignored "):
                 message = f"{option} takes no value"
@@ -285,8 +285,9 @@ def _add_request_options(group: argparse._ArgumentGroup, command: CliCommand) ->
 def _add_idempotency_options(group: argparse._ArgumentGroup, command: CliCommand) -> None:
     if command.get("idempotent"):
         key_help = "idempotency key: repeating a command with the same key applies it once"
-        has_key_field = any(field["flag"] == "key" for field in command["fields"])
-        group.add_argument("--idempotency-key" if has_key_field else "--key", dest="_key", metavar="KEY", help=key_help)
+        group.add_argument("--idempotency-key", dest="_key", metavar="KEY", help=key_help)
+        if not any(field["flag"] == "key" for field in command["fields"]):
+            group.add_argument("--key", dest="_key", help=argparse.SUPPRESS)
         why_help = "reason, shown in the event log"
         group.add_argument("--why", dest="_why", action=StoreOnce, metavar="TEXT", help=why_help)
 

@@ -138,7 +138,7 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
             ("--timeout", "stop waiting after this time"),
         ]
     if command.get("idempotent"):
-        flags += [("--key", "idempotency key"), ("--why", "reason, shown in the event log")]
+        flags += [("--idempotency-key", "idempotency key"), ("--why", "reason, shown in the event log")]
     if can_confirm(command):
         flags += [("--yes", "do not ask for confirmation"), ("--dry-run", "show the effect, change nothing")]
     return flags + [(flag, "") for flag in global_flags()] + [("--help", "")]

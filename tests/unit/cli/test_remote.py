@@ -94,7 +94,7 @@ def test_request_in_flight_for_too_long_exits_with_11(
     monkeypatch.setattr("girginosvm.cli.client._IN_FLIGHT_POLL_S", 0)
     result = run_cli("token create ci --key k1")
     assert result.code == 11
-    assert "repeat the command with --key k1" in result.stderr
+    assert "repeat the command with --idempotency-key k1" in result.stderr
 
 
 def test_vm_destroy_mentions_kept_disks(agent: Any, run_cli: Callable[..., Any]) -> None:

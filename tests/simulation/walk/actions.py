@@ -56,6 +56,7 @@ def _create_vm(c):
         fields
         | {"full_copy": c.chance(0.3), "start": c.chance(0.9)}
         | c.one({}, {}, {"node": c.node()}, {"anti_affinity": "web"})
+        | c.one({}, {}, {}, {}, {"protect": True})
         | c.one({}, {}, {}, {"firmware": "uefi"}, {"firmware": "uefi"}, {"firmware": "uefi", "tpm": True})
     )
 
@@ -74,6 +75,7 @@ def _change_vm(c):
         lambda: {"anti_affinity": c.one("", "web"), "anti_affinity_soft": c.chance()},
         lambda: {"tags": c.one([], ["ruled"])},
         lambda: {"delete_protection": not vm.delete_protection and c.chance()},
+        lambda: {"protect": not vm.protect},
         lambda: {"cpu_model": c.one("host", "westmere")},
         lambda: {"plan": c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name},
     )

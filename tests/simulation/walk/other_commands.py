@@ -114,7 +114,7 @@ LEFT_OUT = {
         *("ReportTpm", "MoveForDrill", "ReportDrill"),
         "ReportMigrationStep",
         "MoveAfterFailedStart",
-        *("ReplaceLostCopy", "GiveUpNewCopy"),
+        *("ReplaceLostCopy", "GiveUpNewCopy", "FulfilProtection"),
         "MoveAfterLostDevice",
     },
 }

@@ -24,7 +24,7 @@ class Open(NamedTuple):
 
 
 _HARDWARE: Final = "plan memory_mb firmware secure_boot tpm project anti_affinity anti_affinity_soft"
-_SETTINGS: Final = f"{_HARDWARE} name vcpu os disk_bus nic_model second_iso tags notes"
+_SETTINGS: Final = f"{_HARDWARE} name vcpu os disk_bus nic_model second_iso tags notes protect"
 _PLACE: Final = "image disk_gb network pool location"
 _RESTORE: Final = "name replace purge pool networks start live disks"
 

@@ -14,7 +14,7 @@ from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.network.ipam.reservations import ReserveAddress
 from girginosvm.features.network.network.commands import AddNetwork, ImportNetworks
 from girginosvm.features.network.network.vpc import CreateVpc
-from girginosvm.features.replication.protection import fences
+from girginosvm.features.replication.protection import fences, wishes
 from girginosvm.features.transfer.vm_import.reports import CreateImport
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.state.tx import Tx
@@ -22,8 +22,14 @@ from girginosvm.state.tx import Tx
 
 def check_command(tx: Tx, command: Command) -> None:
     """Raise NotLicensed if a user's command needs a module that is disabled or unlicensed."""
-    if (module := _needed_module(tx, command)) and not tx.actor.is_node and tx.actor.kind != "system":
+    is_of_user = not tx.actor.is_node and tx.actor.kind != "system"
+    if (module := _needed_module(tx, command)) and (is_of_user or _fulfils_wish(tx, command)):
         require_module(tx, module)
+
+
+def _fulfils_wish(tx: Tx, command: Command) -> bool:
+    """Return whether a node protects a VM because a user has asked for that earlier."""
+    return isinstance(command, CreateReplicas) and wishes.is_wanted(tx, command.vm)
 
 
 def _needed_module(tx: Tx, command: Command) -> ModuleName | None:

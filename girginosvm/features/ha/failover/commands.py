@@ -22,6 +22,7 @@ from girginosvm.features.ha.failover.failover import (
 from girginosvm.features.ha.failover.standby import choose_standby, standby_of_companions
 from girginosvm.features.ha.shared_standby import service as shared
 from girginosvm.features.replication.protection import service as protections
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.replica import creation, replacement
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.shared_disks.records import pools_of
@@ -69,7 +70,9 @@ class PrepareVm(Command, frozen=True, kw_only=True):
     if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old
     one is deleted only then.
 
-    A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails."""
+    A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails.
+
+    The command is refused if no node fits now. `vm set VM --protect` waits for a node instead."""
 
     vm: VmRef
     target: Target = ""
@@ -101,6 +104,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
+        wishes.set_wish(tx, self.vm, is_on=True)
         if pools_of(tx, self.vm):
             if not protections.is_without_copies(tx, self.vm):
                 replicas.require_no_replicas(tx, row)
@@ -200,6 +204,11 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
+        waits = wishes.is_wanted(tx, self.vm) and not protections.nodes_of(tx, self.vm)
+        wishes.forget_wish(tx, self.vm)
+        if waits:
+            tx.event("vm.protection-withdrawn", "vm", self.vm, event_text("vm.protection-withdrawn", name=row.name))
+            return shared.finished_operation(tx, row, "vm.unprepare")
         require_not_migrating(tx, row)
         if protections.has_shared_standby(tx, self.vm):
             return shared.unprepare(tx, row)

@@ -36,10 +36,13 @@ from girginosvm.features.ha.planned_move import failback_service as failback
 from girginosvm.features.replication.firmware import tpm_service as tpm
 from girginosvm.features.replication.firmware import uefi_service as uefi
 from girginosvm.features.replication.liveness.service import gap_warnings
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy
 from girginosvm.features.replication.protection.service import PREPARED_VMS, REPORTS
+from girginosvm.features.replication.protection.wish_status import reason_to_wait
 from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.replication.shared_disks.service import old_qemu_risk
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import needed_node
 from girginosvm.features.shared.timestamps import readable_time, rfc3339
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
@@ -49,6 +52,10 @@ from girginosvm.state.reader import Reader
 
 _PREPARED: Final = f"{VMS_SQL} WHERE vm.id IN ({PREPARED_VMS})"
 _UNREPLICATED: Final = f"SELECT count(*) FROM vm WHERE power = 'on' AND doomed = '' AND id NOT IN ({PREPARED_VMS})"
+_WAITING: Final = f"{_UNREPLICATED} AND id IN ({wishes.WANTED_VMS})"
+# Running VMs without protection come first, and stopped VMs last.
+_ALL: Final = f"""SELECT *, iif(running, protected, 2) || name AS urgency FROM ({VMS_SQL}
+WHERE vm.doomed = '' AND NOT {activity.has_work("vm.id", activity.RESTORE_TEST)})"""
 _FLAPPING: Final = (
     f"{_PREPARED} AND (h.held_until_ms > ? OR EXISTS (SELECT 1 FROM ha_decision d WHERE d.vm = vm.id "
     "AND action = 'failover' AND d.at_ms > max(?, ifnull(h.counted_from_ms, 0)))) "
@@ -131,8 +138,13 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
     gaps = gap_warnings(reader)
     items = []
     for row in rows:
+        if not row.prepared:
+            items.append(_without_standby(reader, row))
+            continue
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
         reasons = [with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
+        if waits := reason_to_wait(reader, row.id, row.node):
+            reasons = [waits]
         degraded = (
             [message("ha.degraded", node=facts.node, standby=facts.standby)] if needed_node(reader, row.id) else []
         )
@@ -178,12 +190,37 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
                 proofs=proofs,
                 drills=drills,
                 shared_pools=facts.shared_pools.split(", ") if facts.shared_pools else [],
+                protect=wishes.is_wanted(reader, row.id),
             )
         )
     if not reader.viewpoint.cut_off:
         return items
     frozen = reader.viewpoint.host.frozen
     return [_while_cut_off(item, frozen.get(item.id)) for item in items]
+
+
+def _without_standby(reader: Reader, row: WatchedVm) -> responses.Protection:
+    """Return the row of a VM that is not to be protected, or waits for a standby node."""
+    reason = reason_to_wait(reader, row.id, row.node) or message("ha.not-wanted")
+    proofs, drills = describe_proofs(reader, row.id)
+    return responses.Protection(
+        id=row.id,
+        vm=row.name,
+        node=row.node_name,
+        standby="",
+        state="unprotected" if row.running else "stopped",
+        detail=reason.text,
+        messages=[reason],
+        priority=0,
+        failovers=0,
+        held_until="",
+        resets=guest_probes.recent_resets(reader, row.id),
+        resets_held_until=_time(guest_probes.resets_held_until_ms(reader, row.id)),
+        proofs=proofs,
+        drills=drills,
+        protect=wishes.is_wanted(reader, row.id),
+        prepared=False,
+    )
 
 
 def _while_cut_off(item: responses.Protection, frozen: VmOnHost | None) -> responses.Protection:
@@ -203,7 +240,8 @@ def _while_cut_off(item: responses.Protection, frozen: VmOnHost | None) -> respo
 
 
 def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int) -> responses.Protections:
-    rows, cursor = load_page(WatchedVm, reader, sql, _VM_COLUMNS, request, sql_params=params)
+    columns = _VM_COLUMNS | ({"urgency": "urgency"} if sql == _ALL else {})
+    rows, cursor = load_page(WatchedVm, reader, sql, columns, request, sql_params=params)
     return responses.Protections(_protections(reader, rows), cursor, reader.applied_index)
 
 
@@ -250,9 +288,14 @@ def _recorded_decision(row: StoredDecision) -> responses.RecordedDecision:
     response=responses.Protections,
 )
 class ListProtections(ListQuery, frozen=True, kw_only=True):
-    """All prepared VMs. For each one that would not be taken over now, it says why."""
+    """For each VM that would not be taken over now, it says why. A terminal shows all VMs, the unprotected first.
+    Without --all, a pipe and JSON have only the VMs that have a standby node."""
+
+    all: Annotated[bool, field("Also list the VMs without a standby node, the unprotected first.")] = False
 
     def fetch(self, reader: Reader) -> responses.Protections:
+        if self.all:
+            return _list_protections(reader, msgspec.structs.replace(self, sort=self.sort or "urgency"), _ALL)
         return _list_protections(reader, self, _PREPARED)
 
 
@@ -316,6 +359,8 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
         row, policy = _load_vm(reader, self.vm), load_policy(reader)
         (item,) = _protections(reader, [row])
         facts = load_facts(reader, row, reader.log_time_ms)
+        if not row.standby:
+            facts = msgspec.structs.replace(facts, standby_online=False)
         is_outdated = reader.viewpoint.cut_off
         # The standby node alone knows the lease, and would have taken over at its end.
         if facts.protected and not is_outdated:
@@ -388,6 +433,7 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
             unprotected_vms=states.total() - states["protected"] - states["stopped"] - states["unknown"],
             unknown_vms=states["unknown"],
             unreplicated_vms=reader.value(_UNREPLICATED),
+            waiting_vms=reader.value(_WAITING),
             window_s=window_s,
             failovers=len(outages_ms),
             vms_not_started=len({row["vm"] for row in rows if row["action"] == "hold"}),

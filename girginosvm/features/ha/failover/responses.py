@@ -31,6 +31,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     ``proofs`` are the results of its drills, and ``drills`` has the age of each in one line.
 
     ``shared_pools``: the names of its pools on Ceph or NFS. It then has no copies, and any node can be ``standby``.
+    ``protect``: the VM is to be protected. Without ``prepared``, it has got no standby node for that yet.
     """
 
     id: str
@@ -53,10 +54,12 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     proofs: list[Proof] = []
     drills: str = ""
     shared_pools: list[str] = []
+    protect: bool = False
+    prepared: bool = True
 
 
 class Protections(msgspec.Struct, frozen=True):
-    """A page of VMs with replicated disks."""
+    """A page of VMs with their protection."""
 
     items: list[Protection]
     next: str
@@ -126,7 +129,8 @@ class RecordedDecisions(msgspec.Struct, frozen=True):
 class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The settings, and how many VMs are protected now. Stopped VMs do not count as unprotected, nor do
     ``unknown_vms``, of which a node that is cut off from the cluster does not know it. These numbers are about VMs with
-    replicated disks. ``unreplicated_vms`` are the other running VMs: none of them is protected.
+    a standby node, on local or shared pools. ``unreplicated_vms`` are the other running VMs: none of them is protected.
+    ``waiting_vms`` of those are to be protected, and wait for a standby node.
 
     Within ``window_s``: the ``failovers``, the VMs whose failover was prevented (``vms_not_started``), and the longest
     time from the last contact with a host until its VM ran again. ``replace_after_s``: how long a standby node may be
@@ -143,6 +147,7 @@ class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
     unprotected_vms: int = 0
     unknown_vms: int = 0
     unreplicated_vms: int = 0
+    waiting_vms: int = 0
     window_s: int
     failovers: int = 0
     vms_not_started: int = 0

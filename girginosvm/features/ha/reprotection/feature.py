@@ -4,24 +4,30 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.ha.reprotection import commands, schema
+from girginosvm.features.ha.reprotection import commands, schema, wish_commands
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.ha.reprotection.reconciler import ReprotectionReconciler  # only the agent needs it
+    # only the agent needs them
+    from girginosvm.features.ha.reprotection.reconciler import ReprotectionReconciler
+    from girginosvm.features.ha.reprotection.wish_reconciler import WishReconciler
 
-    return (ReprotectionReconciler(context),)
+    return (ReprotectionReconciler(context), WishReconciler(context))
 
 
 MANIFEST: Final = Feature(
     name="reprotection",
-    actions=(commands.ReplaceLostCopy, commands.GiveUpNewCopy),
+    actions=(commands.ReplaceLostCopy, commands.GiveUpNewCopy, wish_commands.FulfilProtection),
     schema=schema.CHANGES,
     holdings=(
         Holding("reprotection_hold", vm=Keep(), backup=LEFT_OUT, customer_change=Keep()),
     ),  # deleted with the replicated disks
     reconcilers=_reconcilers,
+    before_command=wish_commands.give_way,
     event_messages={
+        "vm.protection-waits": "VM {name} is not protected yet, and gets a standby node as soon as possible: {why}",
+        "vm.protection-stays": "VM {name} keeps its standby node for now: {why}",
+        "vm.protection-withdrawn": "VM {name} no longer waits for a standby node",
         "vm.copy-lost": "the standby node of VM {name} has been away for too long; its copies are now on {nodes}",
         "vm.replacement-held": "VM {name} has been without its second copy for too long, and gets no new one: {why}",
     },

@@ -77,7 +77,7 @@ def prepare(tx: Tx, row: Vm, standby: str, *, secret: str, is_named: bool) -> Op
     without_copies.insert_set(tx, row, secret=secret)
     shared_disks.remember_choice(tx, row.id, standby if is_named else "")
     shared_disks.set_standby(tx, row, standby)
-    return _finished(tx, row, "vm.prepare")
+    return finished_operation(tx, row, "vm.prepare")
 
 
 def unprepare(tx: Tx, row: Vm) -> OperationStarted:
@@ -85,10 +85,11 @@ def unprepare(tx: Tx, row: Vm) -> OperationStarted:
     protections.end_protection(tx, row.id)
     without_copies.set_nodes(tx, row.id, ())
     tx.event("vm.unprepared", "vm", row.id, event_text("vm.unprepared", name=row.name))
-    return _finished(tx, row, "vm.unprepare")
+    return finished_operation(tx, row, "vm.unprepare")
 
 
-def _finished(tx: Tx, row: Vm, kind: str) -> OperationStarted:
+def finished_operation(tx: Tx, row: Vm, kind: str) -> OperationStarted:
+    """Return an operation on a VM that has nothing to wait for."""
     operation = operations.start(
         tx, kind=kind, resource="vm", subject_id=row.id, name=row.name, node=row.node, generation=0
     )

@@ -12,7 +12,8 @@ from girginosvm.features.monitoring.alert.rules.vms import vm_reference
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine
 from girginosvm.features.monitoring.checklist.texts import line
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
-from girginosvm.features.replication.protection.service import PREPARED_VMS
+from girginosvm.features.replication.protection.service import PREPARED_VMS, PROTECTIONS
+from girginosvm.features.replication.protection.wishes import WANTED_VMS
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import IS_NEEDED
 from girginosvm.state.reader import Reader
@@ -22,14 +23,24 @@ NO_FAILOVER_TAG: Final = "no-failover"
 _MIN_MEMBERS: Final = 3
 # So many VMs are examined as `ha status` does it. Of the others, only what the sums show counts.
 _MAX_EXAMINED: Final = 50
-_NEEDING_FAILOVER: Final = f"""SELECT count(*) AS count, min(name) AS name, project FROM vm
-WHERE power = 'on' AND doomed = '' AND id NOT IN ({TEMPORARY_VMS}) AND id NOT IN ({activity.vms_with(activity.IMPORT)})
+# An SQL condition for the table ``vm``: the VM runs, and is expected to survive its host.
+NEEDS_FAILOVER: Final = f"""vm.power = 'on' AND vm.doomed = '' AND vm.id NOT IN ({TEMPORARY_VMS})
+AND vm.id NOT IN ({activity.vms_with(activity.IMPORT)})
 AND NOT EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_FAILOVER_TAG}')"""
-_UNREPLICATED: Final = f"{_NEEDING_FAILOVER} AND id NOT IN ({PREPARED_VMS})"
+_NEEDING_FAILOVER: Final = f"SELECT count(*) AS count, min(name) AS name, project FROM vm WHERE {NEEDS_FAILOVER}"
+_UNREPLICATED: Final = f"{_NEEDING_FAILOVER} AND id NOT IN ({PREPARED_VMS}) AND id NOT IN ({WANTED_VMS})"
+_REFUSED: Final = f"{_NEEDING_FAILOVER} AND id IN ({WANTED_VMS} AND code <> '')"
+# The cluster is protecting these VMs by itself. After its copy, a VM gets a minute for its first lease.
+_ON_THEIR_WAY: Final = f"""{WANTED_VMS} AND code = '' AND (vm NOT IN ({PREPARED_VMS})
+  OR vm IN ({activity.vms_with(activity.Work("vm_migration", "source = target"))})
+  OR ready_at_ms + 60000 > ?1 AND vm IN (SELECT vm FROM {PROTECTIONS} WHERE NOT protected))"""
 _ON_LOST_NODES: Final = f"{_NEEDING_FAILOVER} AND node IN (SELECT node FROM node_away)"
-_REPLICATED: Final = f"({VMS_SQL} WHERE vm.id IN ({PREPARED_VMS}) AND vm.id NOT IN ({TEMPORARY_VMS})) w WHERE running"
+_RUNNING_PREPARED: Final = (
+    f"({VMS_SQL} WHERE vm.id IN ({PREPARED_VMS}) AND vm.id NOT IN ({TEMPORARY_VMS})) w WHERE running"
+)
+_REPLICATED: Final = f"{_RUNNING_PREPARED} AND id NOT IN ({_ON_THEIR_WAY})"
 _SUSPECTS: Final = f"""SELECT count(*) AS count, min(name) AS name FROM {_REPLICATED} AND (NOT protected OR paused
-  OR held_until_ms > ? OR standby = '' OR standby_away OR standby_disk <> 'up-to-date' OR unreachable_at_ms
+  OR held_until_ms > ?1 OR standby = '' OR standby_away OR standby_disk <> 'up-to-date' OR unreachable_at_ms
   OR EXISTS (SELECT 1 FROM replica WHERE replica.vm = w.id AND {IS_NEEDED}))"""
 _WITHOUT_MEMORY: Final = f"""SELECT ifnull(sum(count), 0) AS count, min(name) AS name FROM (
   SELECT count(*) AS count, min(name) AS name FROM {_REPLICATED}
@@ -45,8 +56,10 @@ def failover_line(reader: Reader) -> ChecklistLine:
         name = vm_reference(lost["project"], lost["name"])
         return line("failover", "open", "failover.node-lost", "show-incident", count=lost["count"], name=name)
     single = reader.all(_UNREPLICATED)[0]
-    replicated = reader.value(f"SELECT count(*) FROM {_REPLICATED}")
-    if not (single["count"] or replicated):
+    now, refused = (reader.log_time_ms,), reader.all(_REFUSED)[0]
+    replicated = reader.value(f"SELECT count(*) FROM {_REPLICATED}", now)
+    coming = reader.all(f"{_NEEDING_FAILOVER} AND id IN ({_ON_THEIR_WAY})", now)[0]["count"]
+    if not (single["count"] or replicated or coming or refused["count"]):
         return line("failover", "not-applicable", "failover.no-vms")
     if status_of(reader, "ha-vm", reader.log_time_ms).state not in ("free", "licensed"):
         return line("failover", "open", "failover.module", "show-modules")
@@ -58,17 +71,22 @@ def failover_line(reader: Reader) -> ChecklistLine:
     if not has_enough_nodes(reader):
         return line("failover", "open", "failover.no-spare", "show-quorum")
     count, name = _unprotected(reader, replicated)
+    if refused["count"]:
+        count, name = count + refused["count"], vm_reference(refused["project"], refused["name"])
     if count:
         return line("failover", "open", "failover.unprotected", "show-protection", count=count, name=name)
+    if coming:
+        return line("failover", "ok", "failover.coming", count=replicated, coming=coming)
     return line("failover", "ok", "failover.ok", count=replicated)
 
 
 def _unprotected(reader: Reader, replicated: int) -> tuple[int, str]:
     """Return how many running VMs with replicated disks are not protected now, and the name of one."""
+    now = (reader.log_time_ms,)
     if replicated > _MAX_EXAMINED:
-        for row in (reader.all(_SUSPECTS, (reader.log_time_ms,))[0], reader.all(_WITHOUT_MEMORY)[0]):
+        for row in (reader.all(_SUSPECTS, now)[0], reader.all(_WITHOUT_MEMORY, now)[0]):
             if row["count"]:
                 return row["count"], row["name"]
-    vms = reader.column(f"SELECT id FROM {_REPLICATED} ORDER BY name, id LIMIT {_MAX_EXAMINED}")
+    vms = reader.column(f"SELECT id FROM {_REPLICATED} ORDER BY name, id LIMIT {_MAX_EXAMINED}", now)
     names = [each.vm for each in protections_of(reader, vms) if each.state != "protected"]
     return len(names), min(names, default="")

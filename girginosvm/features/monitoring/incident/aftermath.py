@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.features.monitoring.checklist.failover_line import NEEDS_FAILOVER
 from girginosvm.features.monitoring.incident.responses import IncidentCommand, IncidentTask, TaskKind
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.protection.service import PROTECTIONS
@@ -16,8 +17,9 @@ _LAST_END: Final = """SELECT max(
     WHERE rule IN ('node-unreachable', 'node-silent', 'pool-unavailable', 'pool-unclaimed') AND started_ms > 0), 0),
   ifnull((SELECT max(at_ms) FROM event WHERE noun = 'cluster' AND kind = 'cluster.quorum-lost'), 0))"""
 _UNPROTECTED: Final = f"""
-SELECT vm.name FROM {PROTECTIONS} s CROSS JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
-WHERE NOT s.protected AND NOT ifnull(h.paused, 0) AND vm.power = 'on' AND vm.node NOT IN (SELECT node FROM node_away)
+SELECT vm.name FROM vm LEFT JOIN {PROTECTIONS} s ON s.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
+WHERE NOT ifnull(s.protected, 0) AND NOT ifnull(h.paused, 0) AND vm.node NOT IN (SELECT node FROM node_away)
+  AND vm.power = 'on' AND (s.vm IS NOT NULL OR {NEEDS_FAILOVER})
 ORDER BY vm.name, vm.id"""
 _OLD_DISKS: Final = """
 SELECT DISTINCT d.vm_name FROM recovered_disk r CROSS JOIN disk_kept d ON d.id = r.id

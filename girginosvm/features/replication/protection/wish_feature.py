@@ -10,7 +10,8 @@ from girginosvm.features.replication.protection import wish_schema
 from girginosvm.features.replication.protection.wishes import set_wish
 
 _COPY: Final = Copy(
-    reset={"code": "", "reason": "", "failures": 0, "not_before_ms": 0, "copy_index": 0}, where="is_wanted"
+    reset={"code": "", "reason": "", "failures": 0, "not_before_ms": 0, "copy_index": 0, "ready_at_ms": 0},
+    where="is_wanted",
 )
 
 MANIFEST: Final = Feature(

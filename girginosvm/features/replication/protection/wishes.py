@@ -26,6 +26,7 @@ class Wish(Record, frozen=True, kw_only=True):
     ``by_team``: a user of single projects has asked. ``code`` and ``reason``: why the last attempt was refused or has
     failed. ``failures`` counts failed copies in a row, and no copy begins before the log time ``not_before_ms``.
     ``copy_index`` is the index of the log entry with which the cluster has last begun a copy by itself.
+    ``ready_at_ms``: when the VM has got its standby node, or its complete copy there.
     """
 
     vm: str
@@ -36,6 +37,7 @@ class Wish(Record, frozen=True, kw_only=True):
     failures: int
     not_before_ms: int
     copy_index: int
+    ready_at_ms: int
 
     @property
     def obstacle(self) -> Message | None:
@@ -78,9 +80,12 @@ def record_obstacle(tx: Tx, vm: str, code: str, reason: Message) -> None:
     tx.execute("UPDATE protection_wish SET code = ?, reason = ? WHERE vm = ?", (code, stored, vm))
 
 
-def record_attempt(tx: Tx, vm: str) -> None:
-    """Store that the cluster has begun to protect a VM with this log entry."""
-    tx.execute("UPDATE protection_wish SET code = '', reason = '', copy_index = ? WHERE vm = ?", (tx.index, vm))
+def record_attempt(tx: Tx, wish: Wish) -> None:
+    """Store that the cluster has begun to protect a VM with this log entry. Earlier failures still count."""
+    tx.execute(
+        "UPDATE protection_wish SET by_team = ?, failures = ?, copy_index = ?, ready_at_ms = ? WHERE vm = ?",
+        (int(wish.by_team), wish.failures, tx.index, tx.log_time_ms, wish.vm),
+    )
 
 
 def record_failed_copy(tx: Tx, vm: str, code: str, reason: Message) -> None:
@@ -93,6 +98,6 @@ def record_failed_copy(tx: Tx, vm: str, code: str, reason: Message) -> None:
     )
 
 
-def forget_failures(tx: Tx, vm: str) -> None:
+def record_complete_copy(tx: Tx, vm: str) -> None:
     """Record that the copy of a VM's disks is complete."""
-    tx.execute("UPDATE protection_wish SET code = '', reason = '', failures = 0, not_before_ms = 0 WHERE vm = ?", (vm,))
+    tx.execute("UPDATE protection_wish SET failures = 0, ready_at_ms = ? WHERE vm = ?", (tx.log_time_ms, vm))

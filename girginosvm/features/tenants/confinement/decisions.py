@@ -8,6 +8,8 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import resolve_project
 from girginosvm.features.access.customer.service import customer_of_project
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.replication.protection import wishes
+from girginosvm.features.replication.protection.service import nodes_of
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.options import get_options
@@ -54,6 +56,8 @@ def require_settings_kept(tx: Tx, command: ChangeVm) -> None:
         raise _refusal(
             "delete_protection", phrase("an operator has protected VM {name} against deletion", name=row.name)
         )
+    if command.protect is False and _has_protection_of_operator(tx, row.id):
+        raise _refusal("protect", phrase("only an operator can end the protection of VM {name}", name=row.name))
     if command.plan == "" and get_options(tx, row.id).throttled_mbit_s:
         raise _refusal(
             "plan", phrase("VM {name} cannot leave its plan: it has used up the traffic of that plan", name=row.name)
@@ -63,6 +67,11 @@ def require_settings_kept(tx: Tx, command: ChangeVm) -> None:
         # With its customer a VM would leave its enforced security groups and its bill.
         if project and customer_of_project(tx, project) != customer_of_project(tx, row.project):
             raise _refusal("project", phrase("only an operator can change the customer of VM {name}", name=row.name))
+
+
+def _has_protection_of_operator(tx: Tx, vm: str) -> bool:
+    wish = wishes.find_wish(tx, vm)
+    return wish.is_wanted and not wish.by_team if wish else bool(nodes_of(tx, vm))
 
 
 def require_drill_kept(tx: Tx, schedule: str) -> None:

@@ -9,7 +9,10 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor.ignored_features import require_administrator
+from girginosvm.features.replication.protection import wishes
+from girginosvm.features.replication.protection.wish_status import has_first_copy_running
 from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.shared import activity
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.migration.planning.companions import taken_along
 from girginosvm.features.vm.migration.start import start_disk_copy, start_migration
@@ -200,6 +203,10 @@ class CancelMigration(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm)
         if not tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ?", (self.vm,)):
             raise NotFound("migration-missing", phrase("VM {name} is not moving to another node", name=row.name))
+        if has_first_copy_running(tx, self.vm):  # or the cluster would begin the copy again
+            wishes.forget_wish(tx, self.vm)
+        elif replicas.uses_replicas(tx, self.vm) and not activity.is_busy(tx, self.vm, activity.CHANGE_OF_NODE):
+            wishes.set_wish(tx, self.vm, is_on=True)  # `ha unprepare` is cancelled
         for other in book_for(tx, (self.vm,)).companions(self.vm):
             tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ? AND source <> target", (other,))
         tx.event("vm.migration-cancelled", "vm", self.vm, event_text("vm.migration-cancelled", name=row.name))

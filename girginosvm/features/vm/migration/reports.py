@@ -21,6 +21,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.replication.protection import service as protections
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.shared_disks.service import note_end_of_guest, set_standby
 from girginosvm.features.storage.pool import service as storage
@@ -194,6 +195,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
     def _record_new_disks(self, tx: Tx, name: str, new: tuple[NewDisk, ...], *, used_replicas: bool) -> None:
         """Record that the VM has other disks on the same node. Copies that it no longer uses are deleted."""
         if new[0].is_replicated:
+            wishes.record_complete_copy(tx, self.vm)
             kind, values = "vm.replicated", {"nodes": replicas.replica_names(tx, self.vm)}
         elif used_replicas:
             kind, values = "vm.unreplicated", {"node": nodes.node_name(tx, self.node)}
@@ -280,6 +282,18 @@ def cancel_for_resumption(tx: Tx, vm: str) -> None:
         fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
 
 
+def cancel_first_copy(tx: Tx, vm: str, index: int) -> None:
+    """End the copy to replicated disks that the log entry ``index`` has begun, if the copy still runs."""
+    migration = tx.load_one(
+        Migration,
+        "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ? AND m.created_index = ?",
+        (vm, index),
+    )
+    if migration is not None:
+        problem = phrase("cancelled, because another request for the VM goes first")
+        fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
+
+
 @since(level=3, before=legacy.has_pool)
 def _has_pool(tx: Tx, migration: Migration) -> bool:
     """Whether the pool of a migration still exists. It could be removed below feature level 3."""
@@ -304,6 +318,8 @@ def fail_migration(tx: Tx, migration: Migration, code: str, problem: str, proble
         protections.raise_epoch(tx, row.id)  # an automatic failback waits before it tries again
     elif any(disk.is_replicated for disk in new):
         replicas.remove_replicas(tx, row.id)
+        if code != "migration-cancelled":
+            wishes.record_failed_copy(tx, row.id, code, problem_message or phrase("{reason}", reason=problem))
     # A new generation lets the source check the VM, and resume it if libvirt has left it paused.
     rows.next_generation(tx, row.id)
     operations.finish(tx, row.id, generation, code=code, problem=problem, problem_message=problem_message)

@@ -20,6 +20,8 @@ from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.nesting import nesting_among
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.replication.protection import wishes
+from girginosvm.features.replication.protection.wish_status import describe_protection
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.shared_pool.service import waiting_among
@@ -404,6 +406,8 @@ class ShowVm(Query, frozen=True, kw_only=True):
             anti_affinity=details.anti_affinity,
             anti_affinity_soft=details.anti_affinity_soft,
             delete_protection=has_delete_protection(reader, self.vm),
+            protect=wishes.is_wanted(reader, self.vm),
+            protection=describe_protection(reader, details, is_on=details.power == "on"),
             start_after=[link.awaited_name for link in links_of(reader, self.vm)],
             suspension=describe_suspension(reader, self.vm),
             placement=_placement(reader, self.vm),

@@ -8,6 +8,7 @@ from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.host.host_types import DiskBus, GuestOs, Limits, NicModel
 from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.features.cluster.operation.responses import Operation
+from girginosvm.features.replication.protection.wish_status import VmProtection
 from girginosvm.features.vm.start_order.records import StartWait
 
 
@@ -138,6 +139,7 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks, network interfaces, placement and latest operations. ``pinning``: its dedicated cores.
     ``cpu_model`` and ``machine_type``: what it gets at its next start; empty until its node has reported them.
     ``snapshots``: how many it has. ``start_after``: the names of the VMs that it starts after.
+    ``protect``: the VM is to restart on another node if its host fails; ``protection`` says whether it would.
     ``boot_disks``, ``disk_serials`` and ``smbios_uuid``: as `vm set` takes them; empty for the defaults."""
 
     disks: list[Disk]
@@ -164,6 +166,8 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     anti_affinity: str
     anti_affinity_soft: bool
     delete_protection: bool = False
+    protect: bool = False
+    protection: VmProtection | None = None
     start_after: list[str] = []
     suspension: SuspensionInfo | None = None
     placement: Placement | None

@@ -8,7 +8,7 @@ const POLL_INTERVAL_MS = 2000;
 // An election or a node that has just started looks like a problem for a moment. It is shown only if it lasts.
 const PROBLEM_DELAY_MS = 1900;
 // Without a quorum these lists show what the node's own host says, which changes without any row in the database.
-const LISTS_FROM_HOST = ["vms", "nodes", "replicas", "protections", "failover", "outages", "probes", "pools"];
+const LISTS_FROM_HOST = ["vms", "nodes", "replicas", "protections", "unprepared", "failover", "outages", "probes", "pools"];
 const RELOAD_DELAY_MS = 300; // the node's lists notice a leader a moment later than its membership
 const initialState = () => ({ membership: null, centers: [], host: null, healthyAt: 0, problemSince: 0 });
 

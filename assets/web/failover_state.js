@@ -21,9 +21,9 @@ export const isProtectionStale = () => stream.disconnectedAt > 0 || Boolean(quor
 /** The protection of a VM; undefined if its disks are not replicated. */
 export const protectionOf = ({ id }) => rowsOf("protections").get(id);
 
-/** The protection of a VM in one word, as in `status.js`. */
+/** The protection of a VM in one word, as in `status.js`. A VM without a standby node brings it along, as `plain`. */
 export function protectionState(vm) {
-  const state = protectionOf(vm)?.state;
+  const state = (vm.plain ?? protectionOf(vm))?.state;
   if (state === "frozen" && !stream.disconnectedAt) return state; // the host says so, also without a quorum
   if (!state || isProtectionStale()) return "unknown";
   return state === "paused" ? "failover-paused" : state;
@@ -58,7 +58,7 @@ export const restartText = (row, { isShort = false } = {}) =>
 export function protectionText(vm, { isShort = false } = {}) {
   if (protectionState(vm) === "frozen") return t("verdict.frozen.say");
   if (protectionState(vm) === "unknown" || !failoverPolicy()) return t("protection.unknown");
-  const { messages, detail } = protectionOf(vm);
+  const { messages, detail } = vm.plain ?? protectionOf(vm);
   if (wouldRestart(vm)) return restartText(protectionOf(vm), { isShort });
   const texts = messages.map(translateMessage);
   const reasons = texts.includes(null) ? detail : texts.join("; ");

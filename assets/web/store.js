@@ -20,7 +20,13 @@ export const preparedVms = () => [
     .filter((row) => row.shared_pools?.length)
     .map((shared) => ({ id: shared.id, name: shared.vm, shared })),
 ];
-const PREPARED_FROM = ["replicas", "protections"];
+/** These, and {id, name, plain: its protection} for each other VM. */
+function failoverVms() {
+  const rows = new Map([...rowsOf("unprepared").values()].map((plain) => [plain.id, { id: plain.id, name: plain.vm, plain }]));
+  for (const row of preparedVms()) rows.set(row.id, row);
+  return [...rows.values()];
+}
+const PREPARED_FROM = ["replicas", "protections", "unprepared"];
 
 const withIds = (idOf) => (items) => items.map((item) => ({ ...item, id: idOf(item) }));
 
@@ -43,7 +49,8 @@ const LISTS = {
   snapshots: ["/v1/snapshots"],
   schedules: ["/v1/schedules", {}, groupSchedules],
   replicas: ["/v1/replicas", { sort: "vm" }, groupCopies],
-  prepared: ["", {}, preparedVms], // made from two other lists
+  failoverVms: ["", {}, failoverVms], // made from three other lists
+  unprepared: ["/v1/ha/vms", { all: "true", filter: "prepared=0", sort: "vm" }],
   failover: ["/v1/ha/summary"],
   protections: ["/v1/ha/vms", { sort: "vm" }],
   probes: ["/v1/ha/probes", { sort: "vm" }],
@@ -154,6 +161,7 @@ const LISTS_BY_TABLE = {
   vm_option: ["probes"],
   failback_vm: ["protections"],
   former_node: ["protections"],
+  protection_wish: ["protections"],
   ha_vm: ["protections"],
   ha_decision: ["decisions", "protections"],
   destination: ["backups"],
@@ -279,15 +287,15 @@ export function reloadSoon(name, wait = 120) {
 }
 
 function updatePrepared() {
-  const [kind, sources] = [kinds.get("prepared"), PREPARED_FROM.map(loadState)];
+  const [kind, sources] = [kinds.get("failoverVms"), PREPARED_FROM.map(loadState)];
   const before = kind.problem;
   kind.problem = sources.find((source) => source.problem)?.problem ?? null;
-  if (sources.every((source) => source.loaded)) replaceRows(kind, preparedVms());
+  if (sources.every((source) => source.loaded)) replaceRows(kind, failoverVms());
   if (kind.problem !== before) for (const listener of [...kind.listeners]) listener(new Set());
 }
 
 async function load(name) {
-  if (name === "prepared") return updatePrepared();
+  if (name === "failoverVms") return updatePrepared();
   const kind = kinds.get(name);
   if (!mayList(LISTS[name][0])) return replaceRows(kind, []);
   if (kind.isLoading) return reloadSoon(name);
@@ -370,7 +378,7 @@ function handleChange({ index = 0, tables = [], events = [] }) {
   if (events.some((event) => event.kind === "cluster.level-raised")) return reloadAll();
   const names = new Set(tables.flatMap((table) => LISTS_BY_TABLE[table] ?? []));
   if (events.length) names.add("events");
-  if (names.has("protections")) names.add("outages");
+  if (names.has("protections")) names.add("outages").add("unprepared");
   if (names.has("backupStatus")) names.add("lastBackups");
   const vmIds = new Set(
     events.filter((event) => event.noun === "vm" && event.subject_id).map((event) => event.subject_id),

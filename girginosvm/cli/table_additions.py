@@ -76,6 +76,18 @@ def restart_note(vms: list[dict[str, Any]]) -> str:
     return f"Changes wait for `vm reboot`: {', '.join(names[:_MAX_NAMES])}{more} (--filter restart_needed=true)."
 
 
+def unprotected_note(client: Client) -> str:
+    """Name the running VMs without a standby node, which a piped `ha status` does not list."""
+    try:
+        page = client.get("/v1/ha/vms", {"all": True, "filter": "prepared=0", "limit": _MAX_NAMES + 1}).value
+    except CliError:
+        return ""
+    names = [row["vm"] for row in page["items"] if row["state"] != "stopped"]
+    more = " and more" if len(names) > _MAX_NAMES else ""
+    text = f"Not protected, and not in this list: {', '.join(names[:_MAX_NAMES])}{more}. Add --all to list every VM."
+    return text if names else ""
+
+
 def worst_outage_notes(client: Client) -> list[str]:
     """Return the lines below `ha status`: the worst failure of a node and of a failure domain, and missing reserves."""
     try:

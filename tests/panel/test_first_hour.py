@@ -136,7 +136,7 @@ def add_channel(user: User, receiver: WebhookReceiver) -> None:
 def protect_vms(user: User) -> None:
     user.follow("failover")
     user.click(user.page.get_by_label("Select all"))
-    user.answer("Add standby nodes")
+    user.answer("Protect")
     expect(user.page.locator("dialog [type=submit]")).to_have_count(0, timeout=WORK_MS)
     user.answer("Close")
     user.wait_until_green("failover")

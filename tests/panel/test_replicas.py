@@ -59,9 +59,9 @@ def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: A
     assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
     complete_replication(daemon, ON_N1, "n1", "n3")
     expect(page.locator(".replicas")).to_contain_text("The VM can run on n1 and n3.")
-    page.get_by_role("button", name="End replication…").click()
+    page.get_by_role("button", name="End protection…").click()
     expect(dialog).to_contain_text("The copy on n3 is deleted.")
-    dialog.get_by_role("button", name="End replication").click()
+    dialog.get_by_role("button", name="End protection").click()
     expect(dialog).to_have_count(0)
     assert sent.last()[:2] == ("DELETE", f"/v1/vms/{ON_N1}/replicas")
 

@@ -240,6 +240,6 @@ def test_vm_gets_a_standby_node_and_is_taken_over_by_hand(nodes: Nodes, panel: P
     submit(page, typed="web")
     nodes["n1"].wait_for(f"/v1/vms/{vm}", lambda row: (row["node"], row["state"]) == ("n2", "running"))
     expect(page.locator("#detail")).to_contain_text("The standby node is n1.")
-    press(page, "Remove standby node…")
+    press(page, "End protection…")
     submit(page)
     expect(page.locator("main")).to_contain_text("No VM has a standby node")

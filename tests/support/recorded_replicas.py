@@ -35,6 +35,7 @@ from girginosvm.features.ha.planned_move.host_shutdown_commands import (
 )
 from girginosvm.features.ha.planned_move.lost_devices_commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.ha.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
+from girginosvm.features.ha.reprotection.wish_commands import FulfilProtection
 from girginosvm.features.replication.firmware.tpm_commands import ReportTpm
 from girginosvm.features.replication.firmware.uefi_commands import ReportUefiVariables
 from girginosvm.features.replication.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
@@ -255,6 +256,7 @@ def _change_network(log: LogRecorder, vm: str) -> None:
     for node, address in ((NODE, "10.20.0.1"), (OTHER, "10.20.0.2"), (NODE, "")):
         log.run(ReportReplicationAddress(node=node, address=address), node=node)
     log.run(ReplaceLostCopy(vm=vm, node=NODE, secret="sealed:1:y"))
+    assert not log.run(FulfilProtection(vm=vm, node=NODE, secret="sealed:1:y"))["accepted"]
     assert not log.run(GiveUpNewCopy(vm=vm, node=NODE, epoch=0, minutes=10))["accepted"]
 
 

@@ -136,7 +136,7 @@ def result_notes(command: str, result: Any) -> list[str]:
         ]
     if command == "storage pool show" and result.get("failover_ms"):
         return [
-            "The time of a failover assumes the default settings. For yours, and for each VM: "
+            "A VM can start before its network is open. For both times, with your settings: "
             "girginosvm ha what-if --node NODE"
         ]
     if command.startswith("update "):

@@ -65,6 +65,9 @@ def with_safety(invocation: Invocation, client: Client, console: Console, answer
         answer |= ssh_fields(client, answer["id"])
     if client.is_outdated or not invocation.is_table:
         return answer
+    protection = answer.pop("protection", None)
+    if protection:  # for a user who may not ask `ha explain`
+        answer["failover"] = "; ".join(filter(None, (protection["state"], protection["detail"])))
     if console.has_reader(invocation):
         return answer | table_additions.safety_of(answer, client)
     return answer | table_additions.failing_destinations_of(answer, client)
@@ -83,8 +86,30 @@ def waiting_changes(invocation: Invocation, client: Client, console: Console, an
         _print_notes(console, table_additions.restart_note(answer["items"]))
 
 
+def with_all_vms(invocation: Invocation, client: Client, console: Console) -> bool:
+    """Let `ha status` on a terminal list every VM. Scripts keep the list of the VMs that have a standby node."""
+    if console.has_reader(invocation):
+        invocation.values.setdefault("all", True)
+    return True
+
+
+def plain_ha_summary(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
+    """Give a terminal one count of unprotected VMs, and one time in place of the settings from which it follows."""
+    if not console.has_reader(invocation) or "unreplicated_vms" not in answer:
+        return answer
+    hidden = ("replicated_vms", "unreplicated_vms", "stale_after_s", "dead_after_ms", "lease_wait_ms")
+    shown = {name: value for name, value in answer.items() if name not in hidden}
+    return shown | {"unprotected_vms": answer["unprotected_vms"] + answer["unreplicated_vms"]}
+
+
 def worst_outages(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
-    """Name the node and the failure domain whose loss would do the most harm."""
+    """Name the unprotected VMs that are not listed, and the node and the failure domain whose loss is the worst."""
+    if invocation.is_table and not {"all", "filter"} & invocation.values.keys():
+        _print_notes(console, table_additions.unprotected_note(client))
+    elif console.has_reader(invocation) and any(
+        row.get("prepared") is row.get("protect") is False for row in answer["items"]
+    ):
+        _print_notes(console, "To protect a VM: girginosvm vm set VM --protect")
     if invocation.is_table and answer["items"] and not client.is_outdated:
         _print_notes(console, *table_additions.worst_outage_notes(client))
 

@@ -37,7 +37,7 @@ _EVENTS_OF_NODES = {
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
     "vm.new-copy-given-up",
     *("vm.old-guest-ended", "node.started-without-quorum"),
-    "vm.standby-set",
+    *("vm.standby-set", "vm.protection-waits", "vm.protection-stays"),
     "backup.work-taken-over",
     *("balance.planned", "balance.move-began"),
     "node.replication-address",
@@ -56,6 +56,8 @@ _EVENTS_OF_SCHEDULES = {
     "vm.snapshot-on-one-node",
 }
 _EVENTS_AFTER_RESTORE = {"vm.replicas-asked", "vm.replicated", "vm.restore-unreplicated"}
+# A node begins or ends a protection in its own name, if the setting of the VM asks for that.
+_EVENTS_OF_WISHES = {"vm.replicated", "vm.unreplicated", "vm.unprepared"}
 # These name whoever the event before them has named: a user, or a node that evacuates itself or cleans up.
 _BEGINNINGS = {
     "vm.migrated": ("vm.migration-asked",),
@@ -66,6 +68,7 @@ _BEGINNINGS = {
         "vm.disk-move-asked",
         "vm.replicas-asked",
         "vm.unreplicate-asked",
+        "vm.protection-ends",
     ),
     "vm.gone": ("vm.destroying",),
     "vm.destroyed": ("vm.destroying",),
@@ -93,6 +96,7 @@ class Audit:
         self._must_be_logged = []
         self._checked_index = defaultdict(int)  # by cluster
         self._scheduled_vms, self._restored_vms = set(), set()
+        self._wished_vms = set()  # those whose last change of protection was left to their node
         self._last_request, self._interrupted = {}, {}  # by subject; the latter for a VM that has joined again since
         self._last_actor = {}  # by the subject and the kind of the result that is still to come
 
@@ -149,6 +153,13 @@ class Audit:
         if event.kind == "vm.task-failed" and event.text.endswith("taken over by its standby node"):
             return  # and the node or user that takes a VM over
         if event.kind == "vm.migration-failed" and "taken over by another node" in event.text:
+            return
+        if event.kind == "vm.migration-failed" and "another request for the VM goes first" in event.text:
+            return
+        if event.kind in ("vm.replicas-asked", "vm.protection-ends") and not request:
+            self._wished_vms.add(event.subject_id)
+            return
+        if event.kind in _EVENTS_OF_WISHES and not request and event.subject_id in self._wished_vms:
             return
         if event.kind == "vm.restored":
             self._restored_vms.add(event.subject_id)

@@ -7,7 +7,7 @@ SMALL = {"image": "linux", "node": "h1", "memory_mb": 512, "disk_gb": 2}
 
 
 def protection(run, vm):
-    return run.cluster.query("ShowVm", vm=vm).protection
+    return run.find_vm(vm).protection
 
 
 def events(run, kind):
@@ -23,7 +23,7 @@ async def create_and_fail_over(run, **fields):
     await run.do("guests_write")
     await step(run, "cause_failover", vm="app")
     assert (run.find_vm("app").node, run.find_vm("app").state) == (found.standby, "running")
-    assert run.cluster.query("ShowVm", vm="app").protect
+    assert run.find_vm("app").protect
 
 
 def test_vm_that_is_created_with_protection_on_local_disks_fails_over():
@@ -33,7 +33,7 @@ def test_vm_that_is_created_with_protection_on_local_disks_fails_over():
 @each_pool
 @with_shared_vm
 async def test_vm_that_is_created_with_protection_on_a_shared_pool_fails_over(run, pool):
-    await create_and_fail_over(run, pool=run.cluster.query("ShowVm", vm="db").disks[0].pool)
+    await create_and_fail_over(run, pool=pool)
 
 
 def test_vm_says_why_it_waits_and_is_protected_when_a_node_is_free():

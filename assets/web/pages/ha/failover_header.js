@@ -37,7 +37,7 @@ function switchButton({ armed }) {
 }
 
 const protectButton = ({ armed }) =>
-  writeButton(h("button", { type: "button", class: `btn compact ${armed ? "primary" : ""}`, onclick: () => protectVms() }, t("protect")), "ha.prepare");
+  writeButton(h("button", { type: "button", class: `btn compact ${armed ? "primary" : ""}`, onclick: () => protectVms() }, t("protect")), "vm.change");
 
 /** Each running VM is protected or not. One that is not either has no replicated disks, or a reason in the list. */
 function counts() {

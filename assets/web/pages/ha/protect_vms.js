@@ -1,28 +1,33 @@
-// The dialog that replicates the disks of several VMs, so that they can restart on another node.
+// The dialogs that protect one VM or several. They store the setting, and the cluster does the rest.
 import { resultList } from "../../components/batch_results.js";
 import { h } from "../../components/dom.js";
 import { confirm, dialog } from "../../components/forms/dialog.js";
 import { checkbox, textInput } from "../../components/forms/fields.js";
 import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
+import { writeButton } from "../../components/write_buttons.js";
 import { failoverPolicy, missingNodes } from "../../failover_state.js";
 import { send } from "../../http.js";
-import { errorText, loadTexts, mebibytes, number, t } from "../../i18n.js";
+import { loadTexts, mebibytes, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
-import { fetchRow, reloadSoon, rowsOf } from "../../store.js";
+import { reloadSoon, rowsOf } from "../../store.js";
 
 await Promise.all([loadTexts("nodes"), loadTexts("checklist")]);
 
-// Each copy reads and sends whole disks, which other VMs feel.
-const PARALLEL_COPIES = 2;
 const MAX_LINES = 200;
-const POLL_MS = 1000;
+const BODY = { protect: true };
 
-/** The VMs whose disks are on one node only. */
+/** The VMs without a standby node. */
 export const unreplicatedVms = () =>
   [...rowsOf("vms").values()].filter((vm) => vm.ours !== false && !rowsOf("protections").has(vm.id));
 
-const pathOf = (vm) => `/v1/vms/${encodeURIComponent(vm.id)}/replicas`;
+const pathOf = (vm) => `/v1/vms/${encodeURIComponent(vm.id)}/settings`;
+
+/** Projects can have VMs with the same name, and the command then needs the ID. */
+function commandOf(vm) {
+  const isUnique = ![...rowsOf("vms").values()].some((other) => other.name === vm.name && other.id !== vm.id);
+  return `girginosvm vm set ${isUnique ? vm.name : vm.id} --protect`;
+}
 
 /** A list of VMs with a filter, and a checkbox for each. Returns {element, chosen()}. */
 function vmChoice(vms) {
@@ -63,52 +68,42 @@ function vmChoice(vms) {
   };
 }
 
-/** Replicate the disks of a VM, and wait for the end. Throws if that fails. */
-async function replicate(vm) {
-  const { operation: id } = await send("POST", pathOf(vm), {});
-  for (;;) {
-    await new Promise((done) => setTimeout(done, POLL_MS));
-    const operation = rowsOf("operations").get(id) ?? (await fetchRow("operations", id).catch(() => null));
-    if (operation?.state === "failed") throw new Error(errorText(operation.problem));
-    if (operation && operation.state !== "running") return;
-  }
-}
-
-/** `obstacle`: why the VMs will not be protected although their disks are replicated, or nothing. */
-async function replicateAll(vms, obstacle) {
+/** `obstacle`: why the VMs will not be protected although they get a standby node, or nothing. */
+async function protectAll(vms, obstacle) {
   const { element, show } = resultList(t("protect.title"));
   const close = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("close"));
-  const note = vms.length > PARALLEL_COPIES ? t("protect.keep-open") : t("bulk.continues");
   const warning = obstacle && statusNote("attn", obstacle);
-  const box = dialog(t("protect.title"), [warning, element, h("p", { class: "muted small pad" }, note)], [close]);
+  const box = dialog(t("protect.title"), [warning, element, h("p", { class: "muted small pad" }, t("protect.continues"))], [close]);
   element.addEventListener("click", (event) => event.target.closest("a") && box.close());
-  const queue = [...vms];
-  const warn = (event) => queue.length && event.preventDefault();
-  async function work() {
-    for (let vm = queue.shift(); vm; vm = queue.shift()) {
-      show(vm, "running");
-      try {
-        await replicate(vm);
-        show(vm, "done", obstacle ? t("protect.replicated") : undefined);
-      } catch (problem) {
-        show(vm, "failed", problem.message);
-        if (!box.open) toast(t("said.failed", { what: vm.name, why: problem.message }), "fault");
-      }
+  for (const vm of vms) show(vm, "queued");
+  for (const vm of vms) {
+    try {
+      await send("POST", pathOf(vm), BODY);
+      show(vm, "done", t("protect.stored"));
+    } catch (problem) {
+      show(vm, "failed", problem.message);
+      if (!box.open) toast(t("said.failed", { what: vm.name, why: problem.message }), "fault");
     }
   }
-  for (const vm of vms) show(vm, "queued");
-  addEventListener("beforeunload", warn);
-  await Promise.all(Array.from({ length: PARALLEL_COPIES }, work));
-  removeEventListener("beforeunload", warn);
 }
 
-/** Ask which VMs to protect, and replicate their disks. `arms`: it proposes to switch failover on, too. */
+/** The button that protects one VM, {id, name}. */
+export function protectButton(vm) {
+  const ask = () =>
+    confirm({
+      title: t("replicate.title", { name: vm.name }),
+      button: t("protect.do"),
+      body: h("p", {}, t("protect.say")),
+      equivalent: { line: commandOf(vm), method: "POST", path: pathOf(vm), body: BODY },
+      action: () => send("POST", pathOf(vm), BODY),
+    });
+  return writeButton(h("button", { type: "button", class: "btn compact", onclick: ask }, t("replicate")), "vm.change");
+}
+
+/** Ask which VMs to protect. `arms`: it proposes to switch failover on, too. */
 export function protectVms({ arms = false } = {}) {
   const vms = unreplicatedVms().sort((a, b) => a.name.localeCompare(b.name, undefined, { numeric: true }));
   const choice = vmChoice(vms);
-  // Projects can have VMs with the same name.
-  const byName = Map.groupBy(rowsOf("vms").values(), (vm) => vm.name);
-  const commandOf = (vm) => `girginosvm ha prepare ${byName.get(vm.name)?.length > 1 ? vm.id : vm.name}`;
   const advice = missingNodes() ? t("protect.few-nodes") : failoverPolicy()?.armed === false && t("protect.disarmed");
   const mayArm = advice && !missingNodes() && isAllowed("ha.arm");
   const arming = mayArm && checkbox(t("protect.arm"), { name: "arm", checked: arms });
@@ -124,17 +119,17 @@ export function protectVms({ arms = false } = {}) {
       : h("p", {}, t("protect.nothing")),
     isReady: () => choice.chosen().length > 0,
     equivalent: () => ({
-      line: (isArming() ? "girginosvm ha arm\n" : "") + (choice.chosen().map(commandOf).join("\n") || "girginosvm ha prepare VM"),
+      line: (isArming() ? "girginosvm ha arm\n" : "") + (choice.chosen().map(commandOf).join("\n") || "girginosvm vm set VM --protect"),
       method: "POST",
       path: pathOf(choice.chosen()[0] ?? { id: "VM" }),
-      body: {},
+      body: BODY,
     }),
     async action() {
       if (!isArming()) return;
       await send("POST", "/v1/ha/arm", {});
       reloadSoon("failover", 0);
     },
-    afterwards: () => replicateAll(choice.chosen(), !isArming() && advice),
+    afterwards: () => protectAll(choice.chosen(), !isArming() && advice),
   });
   box.querySelector("[name=filter]")?.focus();
 }

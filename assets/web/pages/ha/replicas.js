@@ -1,4 +1,4 @@
-// VMs with a standby node: where each runs, the state of its copies or its shared pools, and whether it is protected.
+// All VMs: whether each is protected, where it runs, and the state of its copies or its shared pools.
 import { withDocumentation } from "../../components/documentation_link.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
@@ -28,22 +28,25 @@ import { failoverHeader } from "./failover_header.js";
 import { failoverNodesPage } from "./failover_nodes.js";
 import { failoverSettingsPage } from "./failover_settings.js";
 import { failoverDecisionsPage } from "./failover_timeline.js";
+import { protectButton } from "./protect_vms.js";
 import { reservedMemoryPage } from "./reserved_memory.js";
 import { failoverSection } from "./vm_failover.js";
 import { replicaProgress, replicaSection } from "./vm_replicas.js";
 import { standbySection } from "./vm_standby.js";
 
-const nodeOf = (row) => (row.shared ?? vmCopy(row))?.node ?? "";
-const otherNodeOf = (row) => row.shared?.standby ?? otherCopy(row)?.node ?? "";
-const disksOf = (row) => row.shared?.shared_pools.join(", ") ?? replicaState(row);
-const diskRank = (row) => (row.shared ? Infinity : replicaRank(row));
-const hasDiskProblem = (row) => !row.shared && replicaNeedsAttention(row);
+const withoutCopies = (row) => row.shared ?? row.plain;
+const nodeOf = (row) => (withoutCopies(row) ?? vmCopy(row))?.node ?? "";
+const otherNodeOf = (row) => withoutCopies(row)?.standby ?? otherCopy(row)?.node ?? "";
+const disksOf = (row) => withoutCopies(row)?.shared_pools.join(", ") ?? replicaState(row);
+const diskRank = (row) => (withoutCopies(row) ? Infinity : replicaRank(row));
+const hasDiskProblem = (row) => !withoutCopies(row) && replicaNeedsAttention(row);
+const offer = (row) => row.plain && !row.plain.protect && protectButton(row);
 const priorityOf = (row) => protectionOf(row)?.priority ?? 0;
 // A problem of the copies comes first, since it is also the reason for missing protection.
 const detailsOf = (row) =>
-  row.shared || replicaState(row) === "in-sync" ? protectionText(row, { isShort: true }) : replicaText(row);
+  withoutCopies(row) || replicaState(row) === "in-sync" ? protectionText(row, { isShort: true }) : replicaText(row);
 // Protection, reachability and operations are in no row.
-const subscribeTo = [watchFailover, (draw) => watch("operations", draw)];
+const subscribeTo = [watchFailover, (draw) => watch("operations", draw), (draw) => watch("unprepared", draw)];
 const OTHER_TABS = new Map([
   ["nodes", failoverNodesPage],
   ["memory", reservedMemoryPage],
@@ -64,16 +67,19 @@ function diskSection({ id, shared }) {
   return vm && standbySection(vm, shared.shared_pools.map((pool) => ({ pool })));
 }
 
+const plainSection = (row) =>
+  h("section", { class: "section failover" }, h("p", {}, protectionText(row)), h("div", { class: "btns" }, offer(row)));
+
 const vmsTab = (rest) =>
   resourcePage({
     name: "replicas",
-    kind: "prepared",
+    kind: "failoverVms",
     rest,
     list: {
       header: failoverHeader("vms"),
       sort: "state",
       subscribeTo,
-      fingerprint: (row) => [disksOf(row), protectionState(row), priorityOf(row), detailsOf(row)].join(),
+      fingerprint: (row) => [disksOf(row), protectionState(row), priorityOf(row), detailsOf(row), row.plain?.protect].join(),
       text: (row) => [row.name, ...(row.copies?.map((copy) => copy.node) ?? [nodeOf(row), otherNodeOf(row), disksOf(row)])].join(" "),
       footer: (rows) => [t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) })],
       views: [
@@ -93,13 +99,13 @@ const vmsTab = (rest) =>
         },
         nameColumn(),
         { key: "node", label: t("col.runs-on"), class: "k-a labelled", value: nodeOf, cell: nodeOf },
-        { key: "other", label: t("col.standby"), class: "k-b labelled", value: otherNodeOf, cell: otherNodeOf },
+        { key: "other", label: t("col.standby"), class: "k-b labelled", value: otherNodeOf, cell: (row) => offer(row) || otherNodeOf(row) },
         {
           key: "copies",
           label: t("tab.disks"),
           class: "p2 replica-state labelled",
           value: diskRank,
-          cell: (row) => (row.shared ? t("standby.pools", { pools: disksOf(row) }) : [stateMark(replicaState(row)), replicaProgress(row)]),
+          cell: (row) => (row.plain ? "" : row.shared ? t("standby.pools", { pools: disksOf(row) }) : [stateMark(replicaState(row)), replicaProgress(row)]),
         },
         { key: "priority", label: t("col.priority"), class: "p4 num", value: priorityOf, cell: priorityOf },
         {
@@ -115,6 +121,6 @@ const vmsTab = (rest) =>
       alsoWatch: ["vms", "nodes", "pools"],
       subscribeTo,
       subtitle: (row) => h("a", { class: "link", href: to("machines", row.id) }, t("replica.open-vm")),
-      body: (row) => [failoverSection(row), diskSection(row)],
+      body: (row) => (row.plain ? [plainSection(row)] : [failoverSection(row), diskSection(row)]),
     },
   });

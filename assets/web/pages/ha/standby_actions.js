@@ -15,7 +15,7 @@ export function chooseStandby(vm, pools) {
   const old = protectionOf(vm)?.standby;
   const fits = (node) => ![vm.node, old].includes(node) && pools.every((pool) => pool.reached_by.includes(node));
   const choices = [...(old ? [] : [["", t("migrate.any")]]), ...pools[0].reached_by.filter(fits).map((node) => [node, node])];
-  vmDialog(vm, "PrepareVm", "standby.choose", {
+  vmDialog(vm, "PrepareVm", old ? "standby.choose" : "standby.first", {
     formOptions: {
       only: ["target", "failover_only"],
       preset: { target: choices[0]?.[0] ?? "" },

@@ -5,7 +5,7 @@ import { smallButton } from "../../components/forms/fields.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { secondsText } from "../../failover_state.js";
+import { failoverPolicy, secondsText } from "../../failover_state.js";
 import { bytes, causeText, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
@@ -27,10 +27,10 @@ export function sharedState({ shared, health, problem, nodes, reached_by: reache
 /** Where its data is: the export, or the pool of Ceph. */
 export const sharedPlace = ({ shared }) => shared.nfs || shared.ceph_pool;
 
-/** How long its VMs would be down, or why they have no failover. */
+/** How long its VMs would be without their network, or why they have no failover. */
 export function failoverText({ shared, failover_ms: ms }) {
   if (!shared.claimed || shared.fence !== "proved") return t("shared.no-failover");
-  return ms ? t("shared.about", { time: secondsText(ms) }) : t("shared.after-lease");
+  return ms ? t("shared.about", { time: secondsText(Math.max(ms, failoverPolicy()?.network_after_ms ?? 0)) }) : t("shared.after-lease");
 }
 
 export const sharedButtons = (pool) =>

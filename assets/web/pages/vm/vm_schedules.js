@@ -36,7 +36,7 @@ const timeFields = () => ({
 });
 
 async function add(vm) {
-  const hasStandby = rowsOf("prepared").has(vm.id) && isAllowed("ha.change");
+  const hasStandby = rowsOf("protections").has(vm.id) && isAllowed("ha.change");
   const actions = hasStandby ? [...ACTIONS, "drill"] : ACTIONS;
   const preset = { action: "snapshot", repeat: "daily", weekday: "0", time: "03:00", cron: "0 3 * * *" };
   await vmDialog(vm, "AddSchedule", "schedule-add", {

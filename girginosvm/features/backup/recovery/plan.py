@@ -23,6 +23,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement_types import PlacementResult
 from girginosvm.features.ha.failover.commands import require_separated, state_of_copy
 from girginosvm.features.ha.shared_standby.service import choose_node
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.replica import replacement
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared import activity
@@ -301,7 +302,7 @@ def _losses(db: Reader | Tx, vm: Vm, present: Mapping[int, Disk], spec: VmSpec) 
             "the shared disk {number} is retained with all its writes; girginosvm vm disk attach brings it back",
             number=number,
         )
-    if not all(disk.is_volume for disk in present.values()):
+    if not (all(disk.is_volume for disk in present.values()) or wishes.is_wanted(db, vm.id)):
         yield phrase("its disks were replicated; to have that again: girginosvm ha prepare {name}", name=vm.name)
 
 

@@ -43,6 +43,7 @@ from girginosvm.features.network.network.leases.changes import regain_secondary
 from girginosvm.features.network.network.leases.former import hold_back, is_address
 from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.network.network.records import Network
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
@@ -140,6 +141,8 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     else:
         assign_missing(tx, vm, spec.options.plan)  # a VM that returns is not refused for want of free addresses
         remarks = [*plan.remarks, *_lost_trunks(tx, plan), *restore_devices_of_plan(tx, vm, spec.options.plan)]
+        if not request.is_isolated:  # as the VM of a restore test is
+            wishes.set_wish(tx, vm, is_on=wishes.is_saved_in(spec.settings))
     remarks += inherit_decisions(tx, as_saved, get_vm(tx, vm))
     if has_changed_hands(tx, backup):
         removals.leave_customer(tx, vm)

@@ -36,6 +36,7 @@ from girginosvm.features.cluster.processor.compatibility import ProcessorSetting
 from girginosvm.features.network.firewall.rules import named_groups
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.records import Network, find_network, network_named
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.expected_vm.records import find_expected
@@ -138,7 +139,7 @@ def _fit_into_cluster(
         if adapted := adapt(db, spec):
             spec = adapted[0]
             remarks.append(adapted[1])
-    if returns and spec.is_replicated:
+    if returns and spec.is_replicated and not wishes.is_saved_in(spec.settings):
         remarks.append(
             phrase("its disks were replicated; to have that again: girginosvm ha prepare {name}", name=spec.name)
         )

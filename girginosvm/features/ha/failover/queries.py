@@ -240,7 +240,7 @@ def _while_cut_off(item: responses.Protection, frozen: VmOnHost | None) -> respo
 
 
 def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int) -> responses.Protections:
-    columns = _VM_COLUMNS | ({"urgency": "urgency"} if sql == _ALL else {})
+    columns = _VM_COLUMNS | ({"urgency": "urgency", "prepared": "prepared"} if sql == _ALL else {})
     rows, cursor = load_page(WatchedVm, reader, sql, columns, request, sql_params=params)
     return responses.Protections(_protections(reader, rows), cursor, reader.applied_index)
 

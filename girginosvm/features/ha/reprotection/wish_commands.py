@@ -55,6 +55,8 @@ class FulfilProtection(Command, frozen=True, kw_only=True):
         command = CreateReplicas(vm=self.vm, secret=self.secret) if wish.is_wanted else UnprepareVm(vm=self.vm)
         with tx.savepoint(), tx.as_version(2 if wish.is_wanted else 1):
             tx.check_request(command)
+            if not wish.is_wanted:
+                tx.event("vm.protection-ends", "vm", self.vm, event_text("vm.protection-ends", name=wish.name))
             command.apply(tx)
             tx.check_changes(command)
 

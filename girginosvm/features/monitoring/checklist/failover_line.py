@@ -35,10 +35,8 @@ _ON_THEIR_WAY: Final = f"""{WANTED_VMS} AND code = '' AND (vm NOT IN ({PREPARED_
   OR vm IN ({activity.vms_with(activity.Work("vm_migration", "source = target"))})
   OR ready_at_ms + 60000 > ?1 AND vm IN (SELECT vm FROM {PROTECTIONS} WHERE NOT protected))"""
 _ON_LOST_NODES: Final = f"{_NEEDING_FAILOVER} AND node IN (SELECT node FROM node_away)"
-_RUNNING_PREPARED: Final = (
-    f"({VMS_SQL} WHERE vm.id IN ({PREPARED_VMS}) AND vm.id NOT IN ({TEMPORARY_VMS})) w WHERE running"
-)
-_REPLICATED: Final = f"{_RUNNING_PREPARED} AND id NOT IN ({_ON_THEIR_WAY})"
+_PREPARED: Final = f"{VMS_SQL} WHERE vm.id IN ({PREPARED_VMS}) AND vm.id NOT IN ({TEMPORARY_VMS})"
+_REPLICATED: Final = f"({_PREPARED}) w WHERE running AND id NOT IN ({_ON_THEIR_WAY})"
 _SUSPECTS: Final = f"""SELECT count(*) AS count, min(name) AS name FROM {_REPLICATED} AND (NOT protected OR paused
   OR held_until_ms > ?1 OR standby = '' OR standby_away OR standby_disk <> 'up-to-date' OR unreachable_at_ms
   OR EXISTS (SELECT 1 FROM replica WHERE replica.vm = w.id AND {IS_NEEDED}))"""

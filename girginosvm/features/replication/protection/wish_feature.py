@@ -9,10 +9,8 @@ from girginosvm.core.registry import Feature
 from girginosvm.features.replication.protection import wish_schema
 from girginosvm.features.replication.protection.wishes import set_wish
 
-_COPY: Final = Copy(
-    reset={"code": "", "reason": "", "failures": 0, "not_before_ms": 0, "copy_index": 0, "ready_at_ms": 0},
-    where="is_wanted",
-)
+_COUNTERS: Final = ("failures", "not_before_ms", "copy_index", "ready_at_ms")
+_COPY: Final = Copy(reset={"code": "", "reason": "", **dict.fromkeys(_COUNTERS, 0)}, where="is_wanted")
 
 MANIFEST: Final = Feature(
     name="protection_wish",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -48,6 +49,11 @@ class Wish(Record, frozen=True, kw_only=True):
 def find_wish(db: Database, vm: str) -> Wish | None:
     """Return the stored wish of a VM, or None if the VM is not to be protected and has no protection to end."""
     return db.load_one(Wish, "SELECT * FROM protection_wish WHERE vm = ?", (vm,))
+
+
+def is_saved_in(settings: Collection[str] | None) -> bool:
+    """Return whether the settings in a backup say that their VM is to be protected."""
+    return "protection_wish" in (settings or ())
 
 
 def is_wanted(db: Database, vm: str) -> bool:

@@ -68,6 +68,7 @@ from girginosvm.features.ha.planned_move.host_shutdown_commands import (
 )
 from girginosvm.features.ha.planned_move.lost_devices_commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.ha.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
+from girginosvm.features.ha.reprotection.wish_commands import FulfilProtection
 from girginosvm.features.ha.shared_standby.commands import ReplaceStandby
 from girginosvm.features.monitoring.alert.reports import ReportFindings
 from girginosvm.features.monitoring.balance.reports import DropBalanceMove, ReportBusyLevel, StartBalanceMove
@@ -287,6 +288,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportSharedPart": lambda: ReportSharedPart(vm="v", node=NODE, epoch=0),
     "ReplaceStandby": lambda: ReplaceStandby(vm="v", node=NODE),
     "ReplaceLostCopy": lambda: ReplaceLostCopy(vm="v", node=NODE, secret="sealed:1:x"),
+    "FulfilProtection": lambda: FulfilProtection(vm="v", node=NODE, secret="sealed:1:x"),
     "GiveUpNewCopy": lambda: GiveUpNewCopy(vm="v", node=NODE, epoch=0, minutes=10),
     "ReportProtected": lambda: ReportProtected(vm="v", node=NODE, epoch=0),
     "ReportUnprotected": lambda: ReportUnprotected(vm="v", node=NODE, connected=False),

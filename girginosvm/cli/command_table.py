@@ -3098,7 +3098,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/replicas',
         'kind': 'command',
         'summary': 'Replicate the disks of a VM to a second node',
-        'doc': "Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by itself after `ha arm`, otherwise with `drbd promote`. A running VM keeps running meanwhile, and pauses for a moment at the end. For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old one is deleted only then. A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails.",
+        'doc': "Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by itself after `ha arm`, otherwise with `drbd promote`. A running VM keeps running meanwhile, and pauses for a moment at the end. For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old one is deleted only then. A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails. The command is refused if no node fits now. `vm set VM --protect` waits for a node instead.",
         'positionals': ['vm'],
         'examples': [
             'girginosvm ha prepare web01',
@@ -3238,7 +3238,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/ha/vms',
         'kind': 'query',
         'summary': 'List which VMs are protected against the failure of their host',
-        'doc': 'All prepared VMs. For each one that would not be taken over now, it says why.',
+        'doc': 'For each VM that would not be taken over now, it says why. A terminal shows all VMs, the unprotected first. Without --all, a pipe and JSON have only the VMs that have a standby node.',
         'positionals': [],
         'examples': [],
         'fields': [
@@ -3247,6 +3247,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
+            {'name': 'all', 'help': 'Also list the VMs without a standby node, the unprotected first.', 'flag': 'all', 'type': 'bool', 'default': False},
         ],
         'paged': True,
     },

@@ -29,7 +29,11 @@ AND vm.id NOT IN ({activity.vms_with(activity.IMPORT)})
 AND NOT EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_FAILOVER_TAG}')"""
 _NEEDING_FAILOVER: Final = f"SELECT count(*) AS count, min(name) AS name, project FROM vm WHERE {NEEDS_FAILOVER}"
 _UNREPLICATED: Final = f"{_NEEDING_FAILOVER} AND id NOT IN ({PREPARED_VMS}) AND id NOT IN ({WANTED_VMS})"
-_REFUSED: Final = f"{_NEEDING_FAILOVER} AND id IN ({WANTED_VMS} AND code <> '')"
+# These VMs are to be protected, but an attempt was refused or has failed, or none can be made.
+_STUCK: Final = f"""{WANTED_VMS} AND (code <> '' OR vm NOT IN ({PREPARED_VMS}) AND ((SELECT count(*) FROM node) < 2
+  OR EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = protection_wish.vm
+    AND (f.problem_code <> '' OR f.state IN ('paused', 'crashed')))))"""
+_REFUSED: Final = f"{_NEEDING_FAILOVER} AND id IN ({_STUCK})"
 # The cluster is protecting these VMs by itself. After its copy, a VM gets a minute for its first lease.
 _ON_THEIR_WAY: Final = f"""{WANTED_VMS} AND code = '' AND (vm NOT IN ({PREPARED_VMS})
   OR vm IN ({activity.vms_with(activity.Work("vm_migration", "source = target"))})

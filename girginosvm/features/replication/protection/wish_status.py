@@ -76,8 +76,8 @@ def _state(reader: Reader, vm: VmView, standby: str, *, is_on: bool) -> tuple[St
         return "stopped", message("ha.stopped")
     if not load_policy(reader).armed:
         return "unprotected", message("ha.disarmed")
-    if away := standby and nodes.unreachable_name(reader, standby):
-        return "unprotected", message("ha.standby-unreachable", standby=away)
+    if standby in nodes.unreachable_nodes(reader):
+        return "unprotected", message("ha.standby-unreachable", standby=nodes.node_name(reader, standby))
     if not has_enough_nodes(reader):
         return "unprotected", message("ha.few-nodes")
     if not protections.is_protected(reader, vm.id):

@@ -139,6 +139,9 @@ def test_every_view_counts_a_vm_that_is_not_protected(engine, vm):
 def test_checklist_stays_green_until_an_attempt_is_refused(engine, vm):
     protect(engine, run_vm(engine, "db"))
     assert failover_line(engine.reader).state == "ok"
+    report_vm(engine, vm, "paused")
+    assert failover_line(engine.reader).state == "open"
+    report_vm(engine, vm)
     assert attempt(engine, vm)
     assert failover_line(engine.reader).state == "ok"
     end_copy(engine, vm)

@@ -73,13 +73,14 @@ const LISTS = {
   // Enough to count them. Their texts would bring the translations of all errors into the first view.
   alerts: ["/v1/alerts", { fields: "id,rule,object,severity,state", sort: "severity", limit: "1000" }],
   firstCustomer: ["/v1/customers?limit=1&fields=id"],
+  firstDestination: ["/v1/backup-destinations?limit=1&fields=id"],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
   operations: ["/v1/operations", { sort: "-created_at", limit: String(NEWEST_ROWS) }],
   events: ["/v1/events", { sort: "-index", limit: String(NEWEST_ROWS) }],
 };
 // These answer with one object. It becomes the row `cluster`.
-const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState", "firstCustomer"];
+const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState", "firstCustomer", "firstDestination"];
 // These answer with all their items, and take no query.
 const UNPAGED = ["numa", "modules"];
 const OFFERED_LISTS = ["plans", "images", "networks", "pools"];
@@ -164,7 +165,7 @@ const LISTS_BY_TABLE = {
   protection_wish: ["protections"],
   ha_vm: ["protections"],
   ha_decision: ["decisions", "protections"],
-  destination: ["backups"],
+  destination: ["firstDestination", "backups"],
   destination_contact: ["backups", "backupStatus", "restored"],
   vm_backup: ["backups", "backupStatus", "restored"],
   backup_run: ["backups", "backupStatus"],

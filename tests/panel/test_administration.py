@@ -153,7 +153,7 @@ def test_administrator_downloads_ca_bundle_zone_and_usage(open_panel, node):
 
     address = node.call("GET", "/v1/vms/web010")["addresses"][0]
     node.call("POST", "/v1/vms/web010/reverse-names", {"address": address, "name": "mail.example.org"})
-    visit(page, "#/customers/rdns")
+    visit(page, "#/network/rdns")
     press(page, "Zone file")
     page.fill("[name=cidr]", "203.0.113.0/24")
     assert "mail.example.org." in save(page, "Download", page.locator("dialog")).read_text()

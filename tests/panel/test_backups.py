@@ -36,7 +36,8 @@ from tests.support.panel_sessions import (
 )
 
 pytestmark = pytest.mark.web
-PAGES = ("", "/status", "/report", "/policies", "/destinations", "/center", "/deleted", "/key")
+PAGES = ("", "/status", "/report", "/policies", "/destinations", "/center", "/deleted", "/settings")
+SITE_LINE = ".loaded-list:nth-last-child(2) .entry-line"
 
 
 @pytest.fixture(scope="module")
@@ -222,6 +223,7 @@ def test_destination_is_added_changed_and_removed(open_panel: Any, node: BackupN
     expect_toast(page, "All nodes can use other.")
     expect(line).to_contain_text(re.compile("0 GiB used, .* free, measured"))
     choose(line, "Edit…")
+    unfold(page)
     page.get_by_label("Append-only").check()
     submit(page)
     expect(line).to_contain_text("The server allows deletions")
@@ -266,6 +268,7 @@ def test_limit_of_connections_is_set_and_emptied(open_panel: Any, node: BackupNo
     page.get_by_role("link", name="Destinations").click()
     choose(page.locator(".entry-line"), "Edit…")
     expect(page.locator("dialog [name=connections]")).to_have_value("3")
+    unfold(page)
     page.fill("dialog [name=connections]", "")
     page.get_by_label("Bucket in the host name").check()
     with page.expect_request("**/settings") as sent:
@@ -342,7 +345,7 @@ def test_report_names_a_vm_without_a_policy_and_is_sent_to_a_channel(open_panel:
 
 def test_banner_stays_until_the_key_is_confirmed(open_panel: Any, node: BackupNode) -> None:
     page = open_panel("#/overview")
-    banner, lines = page.locator(".backup-banners"), page.locator(".entry-line")
+    banner, lines = page.locator(".backup-banners"), page.locator(".section:has-text('Recovery keys') .entry-line")
     banner.get_by_role("link").click()
     press(page, "Show…")
     expect(page.locator("dialog .secret")).to_have_text(node.key())
@@ -391,9 +394,10 @@ def test_center_is_backed_up_downloaded_and_deleted(open_panel: Any, node: Backu
 def test_roles_see_only_what_they_may_do(open_panel: Any, node: BackupNode, role: str, buttons: int) -> None:
     page = open_panel("#/backups/destinations", role)
     expect(page.locator(".entry-line")).to_have_count(1)
-    expect(page.locator("main button, .backup-banners *, main [href$=key]")).to_have_count(0)
-    go(page, "#/backups/key")
-    expect(page.locator("main")).to_contain_text("Only administrators")
+    expect(page.locator("main button, .backup-banners *")).to_have_count(0)
+    go(page, "#/backups/settings")
+    expect(page.locator("main")).to_contain_text("Rules for deletions")
+    expect(page.locator("main")).not_to_contain_text("Recovery keys")
     vm = node.call("GET", "/v1/vms/web")["id"]
     go(page, f"#/machines/{vm}/backups")
     last = page.locator(".entry-line").last
@@ -412,7 +416,7 @@ def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int
     violations = []
     for name, address in addresses.items():
         go(page, address)
-        page.wait_for_selector(".facts" if name == "backup" else ".entry-line, .tabbed-header ~ .rows tr[data-id]")
+        page.wait_for_selector(".facts" if name == "backup" else ".entry-line, .rows tr[data-id], .tabbed-body .muted.pad")
         violations += check(page, f"{name}-{look[0]}")
     assert violations == []
 
@@ -425,21 +429,21 @@ def test_second_site_is_set_up_and_takes_the_vms_over(chromium: Browser, node: B
             second.call("POST", "/v1/backup-keys", {"recovery_key": shown["key"]})
         first = {"name": "first", "kind": "local", "path": str(node.share), "read_only": True}
         second.call("POST", "/v1/backup-destinations", first)
-        page = open_panel("#/backups/site")
+        page = open_panel("#/backups/settings")
         press(page, "Watch a destination…")
         submit(page, restore_test="off")
-        expect(page.locator(".section", has_text="Copies of VMs")).to_contain_text(
+        expect(page.locator(".section", has_text="copies of VMs")).to_contain_text(
             re.compile("web.*Ready.*not tested yet")
         )
-        choose(page.locator(".entry-line").first, "Edit…")
+        choose(page.locator(SITE_LINE), "Edit…")
         submit(page, max_age="8h")
-        expect(page.locator(".entry-line").first).to_contain_text("copies may be up to 8 h old")
+        expect(page.locator(SITE_LINE)).to_contain_text("copies may be up to 8 h old")
         violations = []
         for look in LOOKS:
-            other = open_panel("#/backups/site", look=look)
-            other.wait_for_selector(".entry-line .state")
+            other = open_panel("#/backups/settings", look=look)
+            other.wait_for_selector(".loaded-list:last-child .entry-line .state")
             violations += check(other, f"second-site-{look[0]}")
-            other.locator(".entry-line .btn").first.click()
+            other.locator(f"{SITE_LINE} .btn").first.click()
             other.wait_for_selector("dialog [name=other_lines]")
             violations += check(other, f"restore-all-{look[0]}")
         assert violations == []
@@ -470,11 +474,13 @@ def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, n
     go(page, f"#/backups/{backup}")
     expect(page.locator(".detail").get_by_role("link", name="second")).to_be_visible()
 
-    go(page, "#/backups/deleted")
+    go(page, "#/backups/settings")
     press(page, "Edit…")
     page.get_by_label("Keep deleted backups for").fill("14d")
     submit(page)
-    expect(page.locator(".entry-line").first).to_contain_text("can be brought back for 14 d")
+    expect(page.locator("main")).to_contain_text("can be brought back for 14 d")
+    page.locator(".tabs").get_by_role("link", name="Backups").click()
+    page.get_by_role("link", name="Deleted").click()
     node.finish("DELETE", f"/v1/vm-backups/{backup}")
     press(page.locator(".entry-line", has_text="copied"), "Bring back…")
     submit(page)

@@ -58,6 +58,7 @@ def test_viewer_sees_the_reasons_and_can_change_nothing(open_panel):
 
 def test_plan_is_applied_and_then_balancing_is_switched_on(open_panel, node):
     page = open_panel("#/nodes")
+    page.get_by_role("link", name="Placement").click()
     page.get_by_role("link", name="Balancing").click()
     press(page, "Apply the plan")
     press(page.locator("dialog[open]"), "Move the VMs")

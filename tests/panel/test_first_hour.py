@@ -103,7 +103,9 @@ def create_first_vm(user: User) -> None:
 def set_up_backups(user: User, storage: Server) -> None:
     user.follow("backups")
     user.answer("S3")
-    user.fill(**{name: storage.fields()[name] for name in ("url", "bucket", "access_key", "secret_key", "ca_cert")})
+    user.fill(**{name: storage.fields()[name] for name in ("url", "bucket", "access_key", "secret_key")})
+    user.click(user.page.locator("dialog .form summary"))
+    user.fill(ca_cert=storage.fields()["ca_cert"])
     user.answer("Test and add")
     user.answer("Create policy")
     user.wait_until_green("backups")

@@ -158,6 +158,8 @@ def test_graphs_show_the_waits_and_mark_a_migration(open_panel: OpenPanel, nodes
     page = open_panel(f"#/machines/{vm}/graphs", "viewer")
     expect(page.locator(".graphs .u-legend").first).to_contain_text(re.compile(r"I/O wait[\d.]+%Steal[\d.]+%"))
     mark, note = page.get_by_role("button", name="VM mover moved from n1 to n2"), page.locator(".graph-note:visible")
+    sign, plot = mark.locator("svg").bounding_box(), page.locator(".u-over").first.bounding_box()
+    assert sign["y"] + sign["height"] <= plot["y"]  # so it covers no curve
     mark.focus()
     expect(note).to_have_text(re.compile(r"^Migration, .*: VM mover moved from n1 to n2$"))
     assert check(page, "load-marks-1440") == []

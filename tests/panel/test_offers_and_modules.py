@@ -61,10 +61,11 @@ def test_first_grant_leads_to_an_offer_of_several_objects_to_several_projects(op
     for project in ("shop", "blog"):
         node.call("POST", "/v1/projects", {"name": project})
     node.call("POST", "/v1/tokens", {"name": "ci", "role": "none"})
-    page = open_panel("#/settings/access")
+    page = open_panel("#/access")
     press(page, "Grant a role…")
     page.select_option("dialog [name=project]", "shop")
-    send_dialog(page, who="token:ci")
+    page.select_option("dialog [name=who]", label="API token ci")
+    send_dialog(page)
     expect(page.locator("dialog[open]")).to_contain_text("only what is offered to its project")
     violations = check(page, "grant-reach")
     press(page, "Add offer")
@@ -74,11 +75,11 @@ def test_first_grant_leads_to_an_offer_of_several_objects_to_several_projects(op
     submit(page)
     offers = {(each["kind"], each["project"]) for each in node.call("GET", "/v1/offers")["items"]}
     assert offers == {(kind, project) for kind in ("network", "pool") for project in ("shop", "blog")}
-    narrow = open_panel("#/customers/offers", "admin", LOOKS[1])
+    narrow = open_panel("#/offers", "admin", LOOKS[1])
     press(narrow, "Seçenek ekle")
     narrow.wait_for_selector("dialog [name=projects]")
     violations += check(narrow, "offer-dialog-390")
-    page = open_panel("#/customers/offers")
+    page = open_panel("#/offers")
     for left in (3, 2, 1, 0):
         line_of(page, "Project ").first.get_by_role("button").click()
         submit(page)
@@ -88,7 +89,7 @@ def test_first_grant_leads_to_an_offer_of_several_objects_to_several_projects(op
 
 def test_administrator_offers_an_image_and_enforces_a_group(open_panel, node):
     node.call("POST", "/v1/security-groups", {"name": "no-smtp", "rules": []})
-    page = open_panel("#/customers/offers")
+    page = open_panel("#/offers")
     press(page, "Add offer")
     page.check("dialog [name=images][value=tiny]")
     page.check("dialog [name=customers][value=acme]")
@@ -98,7 +99,7 @@ def test_administrator_offers_an_image_and_enforces_a_group(open_panel, node):
     press(page, "Enforce no-smtp")
     submit(page, **{"except": "acme"})
     expect(line_of(page, "no-smtp")).to_contain_text("all customers except acme")
-    narrow = open_panel("#/customers/offers", "admin", LOOKS[1])
+    narrow = open_panel("#/offers", "admin", LOOKS[1])
     expect(narrow.locator(".entry-line")).to_have_count(2)
     assert check(page, "offers-1440") + check(narrow, "offers-390") == []
     for button in ("Withdraw tiny", "Stop enforcing no-smtp"):
@@ -113,7 +114,7 @@ def test_operator_sets_and_deletes_a_reverse_name(open_panel, node):
     node.call("POST", "/v1/vms", {"name": "mail", "image": "tiny", "network": "lan", "memory_mb": 64})
     page = open_panel("#/machines", "operator")
     expect(page.locator("main")).to_contain_text("mail")
-    page.evaluate("location.hash = '#/customers/rdns'")
+    page.evaluate("location.hash = '#/network/rdns'")
     press(page, "Set name")
     submit(page, name="Mail.Example.com")
     expect(line_of(page, "mail.example.com")).to_contain_text("192.0.2.")

@@ -146,7 +146,7 @@ def test_administrator_offers_ports_and_forwards_a_range(chromium: Browser, node
         page.on("pageerror", lambda error: errors.append(str(error)))
         sign_in_first_time(page, node.root)
         base = page.url.partition("#")[0]
-        page.goto(f"{base}#/customers/offers")
+        page.goto(f"{base}#/offers")
         press(page, "Offer ports")
         for field, value in (OFFER | {"first_port": 12000, "last_port": 12999}).items():
             page.fill(f"#f-{field}", str(value))

@@ -53,7 +53,7 @@ def test_role_is_granted_explained_changed_and_revoked(open_panel: OpenPanel, no
     page.select_option("dialog [name=project]", "shop")
     violations = check(page, "access-grant")
     submit(page)
-    page.get_by_role("link", name="Project access").click()
+    visit(page, "#/projects/shop")
     line = page.locator(".entry-line", has_text="new@example.org")
     choose(line, "role…")
     page.select_option("dialog [name=role]", "operator")
@@ -79,7 +79,7 @@ def test_every_link_of_a_team_leads_to_a_page_that_works(open_panel: OpenPanel, 
         assert (address, page.evaluate(CLOSED_LINKS), "vault" in page.inner_text("body")) == (address, [], False)
         links = page.evaluate("""[...document.querySelectorAll('a[href^="#/"]')].map((a) => a.hash.split("?")[0])""")
         waiting = (waiting | {link for link in links if not link.startswith(skipped)}) - seen
-    assert {"#/alerts", "#/backups", "#/settings/access", "#/machines/new", "#/machines/snapshots", "#/storage"} <= seen
+    assert {"#/alerts", "#/backups", "#/access", "#/projects/shop", "#/machines/new", "#/machines/snapshots", "#/storage"} <= seen
     visit(page, "#/nodes")
     expect(page.locator("h1")).to_have_text("Your projects")
 
@@ -156,7 +156,7 @@ def test_pages_of_a_team_are_accessible(open_panel: OpenPanel) -> None:
     violations = []
     for look in LOOKS:
         page = open_panel("#/overview", "team", look)
-        for address in ("overview", "machines", "machines/new", "machines/shop-web", "settings/access", "storage"):
+        for address in ("overview", "machines", "machines/new", "machines/shop-web", "projects/shop", "storage"):
             visit(page, f"#/{address}")
             violations += check(page, f"team-{address.replace('/', '-')}-{look[0]}")
     assert violations == []

@@ -70,7 +70,7 @@ def test_quota_is_set_shown_and_removed(open_panel: OpenPanel, node: Node) -> No
 
 
 def test_quota_of_a_project_is_set_and_removed(open_panel: OpenPanel, node: Node) -> None:
-    page = open_panel("#/customers/projects")
+    page = open_panel("#/projects")
     line = page.locator("li", has=page.get_by_role("button", name="More for acme"))
     choose(line, "Change quota")
     submit(page, vms="5")

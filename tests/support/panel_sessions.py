@@ -67,10 +67,18 @@ def choose(line: Locator, item: str) -> None:
     line.get_by_role("menuitem", name=item).click()
 
 
+def unfold(page: Page) -> None:
+    """Open "More options" in the dialog."""
+    page.locator("dialog .form > details > summary").click()
+
+
 def send_dialog(page: Page, **fields: str) -> None:
-    """Fill in the open dialog and send it. ``typed`` is the name that it asks for."""
+    """Fill in the open dialog and send it. ``typed`` is the name that it asks for. A folded field is unfolded."""
     for name, value in fields.items():
-        page.fill("#typed-name" if name == "typed" else f"dialog [name={name}]", value)
+        field = page.locator("#typed-name" if name == "typed" else f"dialog [name={name}]").first
+        if field.evaluate("field => Boolean(field.closest('.form > details:not([open])'))"):
+            unfold(page)
+        field.fill(value)
     page.click("dialog [type=submit]")
 
 

@@ -5,6 +5,8 @@ import { h } from "./dom.js";
 
 const HEIGHT = 150;
 const COMPACT_HEIGHT = 120;
+// The marks of events stand above the plot, where they cover no curve.
+const MARKS_HEIGHT = 22;
 const DAY_S = 86_400;
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 const BYTE_STEPS = Array.from({ length: 50 }, (_, n) => 2 ** n);
@@ -67,6 +69,7 @@ function plotOptions({ fields, format, least, steps, isMemory, axisWidth = 80 },
   return {
     width: 300,
     height: HEIGHT,
+    padding: [MARKS_HEIGHT, null, null, null],
     cursor: { y: false, drag: { x: false, y: false } },
     scales: { y: { range: (plot, min, max) => [0, top(max)] } },
     axes: [

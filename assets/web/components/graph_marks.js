@@ -1,4 +1,4 @@
-// Marks on the time axis of graphs: failovers, recoveries, migrations and backups, each with a text on hover and focus.
+// Marks above the graphs: failovers, recoveries, migrations and backups, each with a text on hover and focus.
 import { get } from "../http.js";
 import { dateTime, loadTexts, number, t } from "../i18n.js";
 import { h, icon, shape } from "./dom.js";
@@ -68,7 +68,7 @@ function groupElements({ x, marks }, isFirstGraph) {
   }
   const listeners = { onmouseenter: show(true), onfocus: show(true), onclick: show(true), onkeydown: closeOnEscape };
   const attributes = { type: "button", class: "graph-mark", onmouseleave: show(false), onblur: show(false) };
-  const rules = marks.filter((mark) => mark.kind !== "backup").map((mark) => placed(h("span", { class: "graph-rule" }), mark.x));
+  const rules = sorted[0].kind === "backup" ? [] : [placed(h("span", { class: "graph-rule" }), sorted[0].x)];
   return [...rules, placed(h("button", { ...attributes, ...listeners, ...access }, SIGNS[sorted[0].kind]()), x), note];
 }
 

@@ -6,7 +6,7 @@ export default {
   "grant.do": "Grant the role",
   "grant.said": "The role was granted.",
   "grant.has-more": "The role was granted. {who} also has the role {role} in all projects.",
-  "grant.no-project": "There is no project yet. Create one under Customers, Projects.",
+  "grant.no-project": "There is no project yet. Create one under Projects.",
   "grant.by": "granted by {name}",
   "grant.more": "There are more: girginosvm access list",
   "grant.none": "No user, group or token has a role in a single project.",

@@ -64,6 +64,7 @@ export default {
   "across.next": "Next run",
   "across.last": "Last run",
   "backups.empty.own": "The backups of your projects are listed here. Operators make one on a VM's Backups tab.",
+  "backups.empty.ready": "A policy makes backups regularly. You can also make one on a VM's Backups tab.",
   "disk.new-vm": "Create a VM on its node",
   "across.disks": "All disks",
   "across.disks.of-pool": "Show what fills this pool",

@@ -14,7 +14,7 @@ export default {
   "portal.off": "Disabled. In the portal, the users of customers manage their own VMs.",
   "portal.move": "Change URL…",
   "portal.warning": "Warning",
-  "portal.warning.no-center": "The portal runs on centers, and the cluster has none. Promote one on the Cluster page.",
+  "portal.warning.no-center": "The portal runs on centers, and the cluster has none. Promote one under Nodes, Cluster.",
   "portal.warning.shared-name": "Its URL or certificate has the host name of the panel. Give it its own name, since browsers send the cookies of operators to every port of a host.",
   "portal.warning.old-passkeys": "Some passkeys belong to an earlier name of the portal, and do not work. Their users need a code, or a reset of their second factor.",
   "portal.warning.other-name": "The certificate is not valid for the public URL.",

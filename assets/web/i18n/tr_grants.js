@@ -6,7 +6,7 @@ export default {
   "grant.do": "Rolü ver",
   "grant.said": "Rol verildi.",
   "grant.has-more": "Rol verildi. {who} ayrıca tüm projelerde {role} rolüne sahip.",
-  "grant.no-project": "Henüz proje yok. Müşteriler, Projeler altında bir proje oluşturun.",
+  "grant.no-project": "Henüz proje yok. Projeler altında bir proje oluşturun.",
   "grant.by": "veren: {name}",
   "grant.more": "Devamı için: girginosvm access list",
   "grant.none": "Kimseye proje bazında rol verilmemiş.",

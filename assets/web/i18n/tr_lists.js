@@ -64,6 +64,7 @@ export default {
   "across.next": "Sonraki çalışma",
   "across.last": "Son çalışma",
   "backups.empty.own": "Projelerinizin yedekleri burada listelenir. Operatörler, sanal makinenin Yedekler sekmesinden yedek alabilir.",
+  "backups.empty.ready": "Bir politika düzenli olarak yedek alır. Sanal makinenin Yedekler sekmesinden kendiniz de yedek alabilirsiniz.",
   "disk.new-vm": "Bu düğümde sanal makine oluştur",
   "across.disks": "Tüm diskler",
   "across.disks.of-pool": "Bu havuzu dolduran diskleri göster",

@@ -14,7 +14,7 @@ export default {
   "portal.off": "Devre dışı. Müşteri kullanıcıları portalda kendi sanal makinelerini yönetir.",
   "portal.move": "URL'yi değiştir…",
   "portal.warning": "Uyarı",
-  "portal.warning.no-center": "Portal merkezlerde çalışır, ancak kümede merkez yok. Küme sayfasında bir düğümü merkez yapın.",
+  "portal.warning.no-center": "Portal merkezlerde çalışır, ancak kümede merkez yok. Düğümler, Küme altında bir düğümü merkez yapın.",
   "portal.warning.shared-name": "URL'si ya da sertifikası panelin sunucu adını taşıyor. Tarayıcılar operatörlerin çerezlerini bir sunucunun tüm portlarına gönderdiği için portala ayrı bir ad verin.",
   "portal.warning.old-passkeys": "Bazı geçiş anahtarları portalın önceki adına ait ve çalışmıyor. Bu kullanıcıların kod girmesi ya da ikinci faktörlerinin sıfırlanması gerekir.",
   "portal.warning.other-name": "Sertifika genel URL için geçerli değil.",

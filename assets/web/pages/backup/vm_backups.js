@@ -10,7 +10,7 @@ import { time } from "../../components/time.js";
 import { bytes, causeText, dateTime, loadTexts, number, t } from "../../i18n.js";
 import { isAllowed, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
-import { filterList, loadState, rowsOf } from "../../store.js";
+import { filterList, loadState, rowsOf, watch } from "../../store.js";
 import { backupHeader, isBackupTab, relatedLists } from "./backup_frame.js";
 import { runningOperations, workNote } from "./running_work.js";
 import { backupButtons, excludedText } from "./vm_backup_actions.js";
@@ -98,8 +98,10 @@ function backupDetails(backup) {
 }
 
 function noBackups() {
-  const button = isAllowed("destination.change") ? t("backups.tab.destinations") : "";
-  return emptyState(t("backups.empty"), t(seesCluster() ? "backups.empty.say" : "backups.empty.own"), button, to("backups", "destinations"));
+  if (!seesCluster()) return emptyState(t("backups.empty"), t("backups.empty.own"));
+  const hasDestination = rowsOf("firstDestination").get("cluster")?.items.length > 0;
+  const [text, tab] = hasDestination ? ["backups.empty.ready", "policies"] : ["backups.empty.say", "destinations"];
+  return emptyState(t("backups.empty"), t(text), isAllowed("destination.change") ? t(`backups.tab.${tab}`) : "", to("backups", tab));
 }
 
 /** The page. */
@@ -116,6 +118,7 @@ export function vmBackupsPage(rest) {
       sort: "taken_at.down",
       text: (backup) => backup.vm_name,
       empty: noBackups,
+      subscribeTo: [(draw) => watch("firstDestination", draw)],
       columns: [
         column("vm_name", "col.of", (row) => [row.vm_name, deletedTag(row), partTag(row)], { head: true, class: "name k-name" }),
         column("state", "col.state", (row) => stateMark(stateOf(row)), { class: "k-state" }),

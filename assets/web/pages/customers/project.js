@@ -1,4 +1,4 @@
-// The page of a project: its members, quota, offers, VMs and usage.
+// The page of a project: its members, quota, offers, usage and VMs.
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { liveAnswer } from "../../components/live_answer.js";
@@ -17,8 +17,8 @@ const SECTIONS = [
   (project) => isAllowed("access.read") && memberList(project),
   (project) => quotaSection({ project: project.id }, project.name),
   (project) => mayList("/v1/offers") && offerList(project),
-  projectVms,
   (project) => mayList("/v1/usage") && usageSection({ project: project.id }, project.name),
+  projectVms,
 ];
 
 /** The page of the project with this name or ID. */

@@ -1,5 +1,5 @@
 // The quota of a customer or project: a bar for each limit, and the dialog that changes them.
-import { capacity, capacityBar } from "../../components/capacity.js";
+import { capacity, capacityBar, memoryLimit } from "../../components/capacity.js";
 import { fact, replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
@@ -10,6 +10,7 @@ import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { get, send } from "../../http.js";
 import { bytes, loadTexts, number, t } from "../../i18n.js";
+import { rowsOf } from "../../store.js";
 
 await loadTexts("usage");
 
@@ -17,6 +18,8 @@ const GIB = 2 ** 30;
 const DEFAULT_PATH = "/v1/portal/default-quota";
 // For a customer with self-service, where the default quota has no limit. Sizes are in GiB.
 const PROPOSAL = { vms: 10, vcpu: 20, memory: 64, disk: 1024, addresses: 10 };
+// In place of a limit that is more than the cluster has, this share of the cluster is proposed.
+const PROPOSED_SHARE = 0.25;
 const fieldOf = (resource) => ({ memory: "memory_mb", disk: "disk_gb" })[resource] ?? resource;
 const amount = (line, value) => (line.unit === "bytes" ? bytes(value) : number(value));
 const nameOf = (line) => t(`field.quota-${line.resource}`);
@@ -103,6 +106,14 @@ export function quotaSection(owner, name) {
   return { element: h("div", {}, error.box, body), end };
 }
 
+/** The limit to propose to a new customer: that of the default quota, unless the cluster has less. */
+function proposedLimit(line) {
+  const sum = (kind, amountOf) => [...rowsOf(kind).values()].reduce((total, row) => total + (amountOf(row) ?? 0), 0);
+  const total = { memory: sum("nodes", memoryLimit) / 1024, disk: sum("pools", (pool) => pool.capacity_bytes) / GIB }[line.resource];
+  const limit = hasLimit(line) ? typedLimit(line) : PROPOSAL[line.resource];
+  return total && limit > total ? Math.ceil(total * PROPOSED_SHARE) : limit;
+}
+
 /**
  * The quota as a part of the dialog for a new customer. Resolves with {schemas, preset, placeholders, isValid(values),
  * save(customer, values)}.
@@ -118,7 +129,7 @@ export async function proposeQuota() {
   const isCount = (value) => value === undefined || (Number.isInteger(value) && value >= 0);
   return {
     schemas: byField(lines, schemaOf),
-    preset: byField(lines, (line) => (hasLimit(line) ? typedLimit(line) : PROPOSAL[line.resource])),
+    preset: byField(lines, proposedLimit),
     placeholders: formOf(lines).placeholders,
     isValid: (values) => lines.every((line) => isCount(values[fieldOf(line.resource)])),
     async save(customer, values) {

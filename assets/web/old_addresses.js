@@ -22,6 +22,7 @@ const MOVED = [
   ["customers/projects", "projects"],
   ["customers/rdns", "network/rdns"],
   ["settings/access", "access"],
+  ["settings/plans", "plans"],
 ].map(([from, into]) => [new RegExp(`^${from.replace("*", "([^/]+)")}(?=/|$)`), into.replace("*", "$1")]);
 
 /** The address of today for an address that has moved, or null. Further parts and the query are kept. */

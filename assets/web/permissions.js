@@ -91,7 +91,6 @@ const FORM_PERMISSIONS = {
   "storage/ceph/new": "pool.create",
   "storage/nfs/new": "pool.create",
   "plans/new": "plan.change",
-  "settings/plans/new": "plan.change",
   "settings/users/new": "user.create",
   "settings/tokens/new": "token.create",
   "cluster/join": "membership.join",

@@ -33,6 +33,7 @@ from tests.support.panel_sessions import (
     press,
     send_dialog,
     submit,
+    unfold,
 )
 
 pytestmark = pytest.mark.web
@@ -416,7 +417,9 @@ def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int
     violations = []
     for name, address in addresses.items():
         go(page, address)
-        page.wait_for_selector(".facts" if name == "backup" else ".entry-line, .rows tr[data-id], .tabbed-body .muted.pad")
+        page.wait_for_selector(
+            ".facts" if name == "backup" else ".entry-line, .rows tr[data-id], .tabbed-body .muted.pad"
+        )
         violations += check(page, f"{name}-{look[0]}")
     assert violations == []
 

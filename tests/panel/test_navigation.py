@@ -13,7 +13,7 @@ from tests.support.panel_sessions import press, send_dialog, submit, unfold
 pytestmark = pytest.mark.web
 ENTRIES = "overview alerts machines nodes network storage images replicas backups projects activity settings"
 VM_TABS = """summary console serial graphs disks network traffic firewall snapshots backups exports schedules devices
-    start-order availability events"""
+    start-order availability history"""
 # The addresses of 0.4.0, by the entry that they belong to today. ">" leads to today's address, if that is another.
 RELEASED = {
     "overview": "overview",
@@ -23,16 +23,17 @@ RELEASED = {
         cluster/witness placement placement/balance racks racks/devices racks/cables updates updates/hosts""",
     "network": """network network/new network/vpc/new network/groups network/groups/new network/history network/hosts
         customers/rdns>network/rdns""",
-    "storage": "storage storage/new storage/kept storage/disks storage/health storage/health/n1",
+    "storage": """storage storage/new storage/empty/new storage/ceph/new storage/nfs/new storage/kept storage/disks
+        storage/health storage/health/n1""",
     "images": "images images/new images/upload images/url plans plans/new settings/plans/new>plans/new",
-    "replicas": "replicas",
+    "replicas": "replicas replicas/nodes replicas/memory replicas/decisions replicas/settings",
     "backups": """backups backups/status backups/report backups/policies backups/destinations backups/center
         backups/deleted backups/restored backups/site>backups/settings backups/key>backups/settings""",
     "projects": "customers/projects>projects customers/offers>offers settings/access>access",
     "customers": "customers customers/portal customers/mail customers/maintenance",
     "activity": "operations events",
     "settings": """settings settings/users settings/users/new settings/tokens settings/tokens/new settings/ssh-keys
-        settings/sign-in settings/safeguards settings/modules""",
+        settings/sign-in settings/modules""",
 }
 
 
@@ -137,7 +138,9 @@ def test_forms_of_backups_fold_their_rare_fields_until_one_has_an_error(open_pag
         submit(page, url="https://s3.example.org", bucket="vm.backups", access_key="key", secret_key="secret")
     assert request.value.post_data_json["name"] == "vm-backups"
 
-    page.route("**/v1/backup-destinations?*", lambda route: route.fulfill(json={"items": [{"name": "nas"}], "next": ""}))
+    page.route(
+        "**/v1/backup-destinations?*", lambda route: route.fulfill(json={"items": [{"name": "nas"}], "next": ""})
+    )
     visit(page, "backups")
     expect(page.locator(".empty")).to_contain_text("A policy makes backups regularly.")
     visit(page, "backups/policies")

@@ -79,7 +79,15 @@ def test_every_link_of_a_team_leads_to_a_page_that_works(open_panel: OpenPanel, 
         assert (address, page.evaluate(CLOSED_LINKS), "vault" in page.inner_text("body")) == (address, [], False)
         links = page.evaluate("""[...document.querySelectorAll('a[href^="#/"]')].map((a) => a.hash.split("?")[0])""")
         waiting = (waiting | {link for link in links if not link.startswith(skipped)}) - seen
-    assert {"#/alerts", "#/backups", "#/access", "#/projects/shop", "#/machines/new", "#/machines/snapshots", "#/storage"} <= seen
+    assert {
+        "#/alerts",
+        "#/backups",
+        "#/access",
+        "#/projects/shop",
+        "#/machines/new",
+        "#/machines/snapshots",
+        "#/storage",
+    } <= seen
     visit(page, "#/nodes")
     expect(page.locator("h1")).to_have_text("Your projects")
 

@@ -99,7 +99,7 @@ def test_first_customer_adds_its_entry_and_gets_a_quota_that_fits(open_page: Any
     page.check("dialog [name=self_service]")
     submit(page, name="acme", email="ops@acme.example")
     expect(page.locator("h1")).to_have_text("acme")
-    limits = {line["resource"]: line["limit"] for line in daemon.items("/v1/quota?customer=acme")}
+    limits = {line["resource"]: line["limit"] for line in daemon.send("GET", "/v1/quota?customer=acme")["items"]}
     # The node has 256 GiB of memory and 2 TiB of storage, less than the default quota.
     assert (limits["vms"], limits["memory"], limits["disk"]) == (25, 64 << 30, 512 << 30)
     visit(page, "overview")

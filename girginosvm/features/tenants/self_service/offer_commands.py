@@ -54,7 +54,7 @@ class _Recipient(NamedTuple):
             return phrase("{name} has no offer of its own for project {project}", name=name, project=self.project)
         if self.customer:
             return phrase("{name} has no offer of its own for this customer", name=name)
-        return phrase("{name} is not offered to all customers", name=name)
+        return phrase("{name} is not offered to all customers and projects", name=name)
 
     def write_event(self, tx: Tx, event: str, kind: OfferKind, object_id: str, name: str) -> None:
         """Record that an object was offered or withdrawn."""
@@ -107,7 +107,7 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
         objects = sum(len(getattr(self, f"{kind}s")) for kind in KINDS)
         if not objects:
             raise Invalid(
-                "body-invalid", phrase("name at least one plan, image, network, destination, pool or service")
+                "body-invalid", phrase("name at least one plan, image, network, destination, pool, device or service")
             )
         if "" in (*self.customers, *self.projects):  # a script's empty variable must not make an offer to everybody
             raise Invalid("body-invalid", phrase("the name of a customer or a project is empty"))

@@ -138,7 +138,7 @@ def test_shortcuts_move_open_close_and_navigate(open_page: Any) -> None:
     expect(page.locator("tr[aria-selected=true] .k-name")).to_contain_text([name])
     page.keyboard.press("g")
     page.keyboard.press("e")
-    page.wait_for_selector("h1:has-text('Events')")
+    page.wait_for_selector("[aria-current=page]:text-is('Events')")
     page.keyboard.press("?")
     page.get_by_role("dialog", name="Keyboard shortcuts").wait_for()
     expect(page.get_by_role("dialog", name="Keyboard shortcuts")).not_to_contain_text(

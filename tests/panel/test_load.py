@@ -116,15 +116,21 @@ def test_graph_of_the_cluster_weighs_the_hosts_and_leaves_out_an_unfinished_step
 def test_several_vms_are_protected_and_each_has_its_result(open_panel: OpenPanel, nodes: tuple[Node, Node]) -> None:
     page = open_panel("#/replicas")
     press(page, "Protect VMs…")
-    expect(page.get_by_role("button", name="Protect")).to_be_disabled()
+    expect(page.get_by_role("button", name="Protect", exact=True)).to_be_disabled()
     page.get_by_label("Name, node, project or tag").fill("web")
     page.get_by_label("Select all").check()
     page.get_by_label("Name, node, project or tag").fill("")
     page.get_by_label("shop").check()
     run_operation(nodes[0], "DELETE", "/v1/vms/shop", {"force": True, "purge": True})
-    press(page, "Protect")
+    page.get_by_role("button", name="Protect", exact=True).click()
     expect(page.locator("dialog [role=status]")).to_have_text("Done: 3 · Failed: 1")
-    assert {copy["vm"] for copy in nodes[0].call("GET", "/v1/replicas")["items"]} == {"web-1", "web-2", "web-3"}
+    press(page, "Close")
+    page.locator("tr", has_text="mail").get_by_role("button", name="Protect…").click()
+    page.get_by_role("button", name="Protect", exact=True).click()
+    protected = {"web-1", "web-2", "web-3", "mail"}
+    nodes[0].wait_for("/v1/replicas", lambda copies: {copy["vm"] for copy in copies["items"]} == protected)
+    expect(page.locator("tr[data-id]")).to_have_count(5)
+    expect(page.locator("tr[data-id]", has=page.get_by_role("button", name="Protect…"))).to_contain_text("db")
 
 
 @pytest.mark.soak

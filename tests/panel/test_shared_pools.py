@@ -242,4 +242,4 @@ def test_vm_gets_a_standby_node_and_is_taken_over_by_hand(nodes: Nodes, panel: P
     expect(page.locator("#detail")).to_contain_text("The standby node is n1.")
     press(page, "End protection…")
     submit(page)
-    expect(page.locator("main")).to_contain_text("No VM has a standby node")
+    expect(page.locator("#detail")).to_contain_text("protection is off for this VM")

@@ -1471,7 +1471,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1487,7 +1487,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -4655,6 +4655,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'reboot_only', 'help': 'Install nothing; reboot the hosts that need it.', 'flag': 'reboot-only', 'type': 'bool', 'default': False},
             {'name': 'at', 'help': 'Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00; without a zone: UTC.', 'flag': 'at', 'type': 'str', 'default': ''},
             {'name': 'stop_unmovable', 'help': 'VMs that cannot move are shut down with their host, and start again after its boot.', 'flag': 'stop-unmovable', 'type': 'bool', 'default': False},
+            {'name': 'test', 'help': 'End with the steps of the acceptance test that the packages concern. Default: safeguard upgrade-test.', 'flag': 'test', 'type': 'bool', 'optional': True},
             {'name': 'dry_run', 'help': 'Show the plan; change nothing.', 'flag': 'dry-run', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
@@ -4721,7 +4722,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It also says what the run waits for, or why it has stopped.',
         'positionals': [],
         'examples': [],
-        'fields': [],
+        'fields': [
+            {'name': 'brief', 'help': 'Show only the state of the run and the step of each host.', 'flag': 'brief', 'type': 'bool', 'default': False},
+        ],
     },
     {
         'name': 'offer add',
@@ -5782,7 +5785,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'operator-decisions', 'start-rules', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'operator-decisions', 'start-rules', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,

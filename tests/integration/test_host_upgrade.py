@@ -7,6 +7,8 @@ import io
 import threading
 from functools import partial
 
+import pytest
+
 from girginosvm.cli.main import CommandLine
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.package_types import Package
@@ -126,3 +128,25 @@ def test_only_node_says_what_a_reboot_costs_and_a_second_one_keeps_the_quorum(st
     first.stop()
     assert witness.wait_for("/v1/host-run", lambda reply: reply["state"] == "done")["hosts"][0]["in_maintenance"]
     assert write_token(witness, "with-a-quorum")
+
+
+@pytest.mark.soak
+def test_upgrade_ends_with_the_steps_for_its_packages_and_keeps_the_checklist_green(start_node):
+    node = start_node("n1").ready()
+    node.wait_for("/v1/pools", lambda pools: all(pool["capacity_bytes"] for pool in pools["items"]))
+    node.call("POST", "/v1/selftest/cluster", {})
+    assert node.wait_for("/v1/selftest/cluster", lambda result: result["ended_at"])["state"] == "passed"
+
+    def upgrade(package, options=""):
+        packages_of(node).publish(package)
+        output = cli(node, f"upgrade --all --timeout 120 {options}")
+        (line,) = (each for each in node.call("GET", "/v1/checklist")["checklist"] if each["name"] == "acceptance-test")
+        return output, line["state"], {step["step"] for step in node.call("GET", "/v1/selftest/cluster")["steps"]}
+
+    output, state, steps = upgrade(Package("openssl", "2.0-1"))
+    assert "has passed the steps of the acceptance test" in output
+    assert (state, steps) == ("ok", {"node", "create", "console", "migration", "delete", "selinux"})
+    _, state, steps = upgrade(KERNEL)
+    assert (state, "snapshot" in steps) == ("ok", True)
+    output, state, _ = upgrade(Package("kernel-core", "6.3.0-1"), "--no-test")
+    assert ("acceptance test" in output, state) == (False, "open")

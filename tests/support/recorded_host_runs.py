@@ -6,7 +6,12 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.features.administration.host_run.belongings.stored import Belonging, Missing
 from girginosvm.features.administration.host_run.commands import CancelHostRun, PauseHostRun, ResumeHostRun
 from girginosvm.features.administration.host_run.records import OWN_STEPS, Needs, find_run, find_turn, load_turns
-from girginosvm.features.administration.host_run.reports import AdvanceHostRun, ReportHostStep, StartHostRun
+from girginosvm.features.administration.host_run.reports import (
+    AdvanceHostRun,
+    BeginHostRunTest,
+    ReportHostStep,
+    StartHostRun,
+)
 
 
 def decide(engine, decision, node="", **fields):
@@ -60,5 +65,8 @@ def record_host_runs(log):
     report(engine, node, "failed", code="host-incomplete")
     log.run(ResumeHostRun(accept_missing=True))
     go_to(engine, node, "done")
+    if engine.reader.level >= 5:  # this entry comes too late, so no test begins
+        run = find_run(engine.reader)
+        log.run(BeginHostRunTest(run=run.id, revision=run.revision - 1, sha256="5" * 64, size_bytes=1000))
     decide(engine, "finish")
     log.expect_refusal("host-run-none", ResumeHostRun())

@@ -194,6 +194,7 @@ export default {
   "selftest.state.cleaning": "Kabul testi sanal makinelerini siliyor.",
   "selftest.state.passed": "Küme kabul testini geçti.",
   "selftest.admins": "Yalnızca yöneticiler çalıştırabilir ve görebilir.",
+  "selftest.partial": "Bu test bir sunucu güncellemesinin sonunda çalıştı; yalnızca kurulan paketleri ilgilendiren adımları içerir.",
   "selftest.leftovers": "Henüz silinmeyenler:",
   "selftest.start": "Testi çalıştır…",
   "selftest.start.title": "Kabul testini çalıştır",

@@ -118,6 +118,8 @@ def _summary(result: dict[str, Any]) -> Iterator[str]:
         yield f"Changed since the pass of {_minute(result['passed_at'])}: {change['node']}: {what}"
     if result["leftovers"] and result["ended_at"]:
         yield f"Not deleted yet: {', '.join(result['leftovers'])}"
+    if result.get("only_steps"):
+        yield "This run has ended an upgrade of hosts, and has only the steps that its packages concern."
     counts = Counter(step["state"] for step in result["steps"])
     left_out = counts["left-out"] + counts["postponed"]
     steps = f"; steps: {counts['passed']} passed, {counts['failed']} failed, {left_out} left out" if counts else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from girginosvm.cli.display import labels
+from girginosvm.core.texts.plurals import fill
 
 
 def readable_incident(incident: dict[str, Any]) -> dict[str, Any]:
@@ -38,7 +39,11 @@ def _since(row: dict[str, Any]) -> str:
 
 
 def _cause(cause: dict[str, Any]) -> dict[str, str]:
-    parts = (cause["says"], _since(cause), f"VMs: {cause['vms']}" if cause["vms"] else "")
+    parts = (
+        cause["says"],
+        _since(cause),
+        fill("{n|1 VM is|{n} VMs are} on it", n=cause["vms"]) if cause["vms"] else "",
+    )
     return {"says": "; ".join(filter(None, parts))}
 
 

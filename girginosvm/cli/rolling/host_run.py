@@ -156,6 +156,8 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
 
 def _result_lines(status: dict[str, Any]) -> Iterator[str]:
     """Yield what a host lacks, and the VMs that have not returned. A node of an older release names neither."""
+    if status.get("test") == "passed":
+        yield "the cluster has passed the steps of the acceptance test that the packages concern"
     for thing in status.get("missing", ()):
         yield f"missing on {thing['node']}: {thing['why']}"
         yield f"  to do: {thing['advice']}"

@@ -75,9 +75,10 @@ function changeText({ node, what, before, now }) {
 function notes(result) {
   const { state, changes, leftovers } = result;
   if (state === "never") return [statusNote("unknown", t("selftest.state.never"))];
+  const isPartial = result.only_steps?.length > 0;
   const changeList = changes.map((change) => h("p", {}, changeText(change)));
   return [
-    statusNote(RUN_KINDS[state], t(`selftest.state.${state}`), time(result.ended_at ?? result.started_at)),
+    statusNote(RUN_KINDS[state], t(`selftest.state.${state}`), time(result.ended_at ?? result.started_at), isPartial && h("p", {}, t("selftest.partial"))),
     changes.length > 0 && statusNote("attn", t("selftest.changed"), "", changeList),
     result.ended_at && leftovers.length > 0 && statusNote("attn", t("selftest.leftovers"), leftovers.join(", ")),
   ].filter(Boolean);

@@ -9,15 +9,18 @@ import { statusNote } from "../../components/status_note.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { get } from "../../http.js";
 import { number, t, timeOfDay } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
+import { showFailure } from "../vm/vm_dialog.js";
 import { pauseAfter } from "./polling.js";
 import { RECOVER_PERMISSION, recoverNode } from "./recovery.js";
 import { causeTitle, countTexts, isUrgent, sinceText } from "./texts.js";
 import { reasonText, STATE_SHAPES, vmLine } from "./vm_lines.js";
 
+const failover = lazyModule("pages/ha/failover_actions.js");
 const [FIRST_VMS, MOST_VMS] = [100, 1000];
-const TASK_PAGES = { unprotected: `${to("replicas")}?show=unprotected`, "old-disks": to("storage"), away: to("nodes") };
+const TASK_PAGES = { unprotected: `${to("replicas")}?show=unprotected`, "old-disks": to("storage", "kept"), away: to("nodes") };
 
 const linkButton = (text, href) => h("a", { class: "btn compact", href }, text);
 const moreText = (n) => n > 0 && h("p", { class: "muted small pad" }, t("incident.more", { n: number(n) }));
@@ -81,11 +84,23 @@ function calmNote({ state, ended_at: endedAt, remaining, waiting }, wasActive) {
   return statusNote(waiting ? "attn" : "ok", t("incident.over"), ended + rest);
 }
 
-function taskLine({ kind, count, names }) {
+/** `vms`: those that the incident lists. */
+function taskButton({ kind, node, names: [name] }, vms) {
+  const text = t(`incident.task.${kind}.open`, { name });
+  if (kind === "failback") {
+    const onclick = () => failover.load().then(({ failBack }) => failBack(node), showFailure);
+    return writeButton(h("button", { type: "button", class: "btn compact", "data-key": `back-${node}`, onclick }, text), "ha.change");
+  }
+  const vm = vms.find((each) => each.name === name && each.former_node === node);
+  return linkButton(text, TASK_PAGES[kind] ?? (vm ? to("machines", vm.id) : to("machines")));
+}
+
+function taskLine(task, vms) {
+  const { kind, count, names, node } = task;
   const shown = names.join(", ") + (count > names.length ? "…" : "");
   const text = t(`incident.task.${kind}.say`);
   const details = [h("p", {}, kind === "old-disks" ? withDocumentation(text, "repair/recovery") : text), detail(shown)];
-  return line(t(`incident.task.${kind}`, { n: number(count) }), [], details, linkButton(t(`incident.task.${kind}.open`), TASK_PAGES[kind]));
+  return line(t(`incident.task.${kind}`, { n: number(count), node }), [], details, taskButton(task, vms) || []);
 }
 
 const customerLine = ({ id, name, vms, waiting }) =>
@@ -94,7 +109,7 @@ const customerLine = ({ id, name, vms, waiting }) =>
     {},
     shape(waiting ? "fault" : "ok"),
     h("a", { class: "link grow", href: to("customers", id) }, name),
-    h("span", {}, t("incident.customer", { vms: number(vms), waiting: number(waiting) })),
+    h("span", {}, t(waiting ? "incident.customer" : "incident.customer.fine", { vms: number(vms), waiting: number(waiting) })),
   );
 
 const hostLine = ({ node, running, frozen, problem }) =>
@@ -106,7 +121,7 @@ function sections(incident, showMore) {
   const { vms, more_vms: moreVms, customers, hosts, causes, remaining, quorum } = incident;
   const unheard = quorum ? [] : causes.filter((cause) => cause.kind === "node" && !cause.host_answers);
   const more = h("button", { type: "button", class: "btn compact", onclick: showMore }, t("incident.show-more"));
-  const tasks = section(t("incident.remaining"), remaining.map(taskLine));
+  const tasks = section(t("incident.remaining"), remaining.map((task) => taskLine(task, vms)));
   const lists = [
     section(t("place.machines"), vms.map(vmLine), moreText(moreVms), moreVms > 0 && vms.length < MOST_VMS && more),
     section(t("incident.customers"), customers.map(customerLine), moreText(incident.more_customers)),

@@ -54,7 +54,7 @@ function drawBanner(container, incident) {
   const [mark, text] = container.firstChild.children;
   container.firstChild.className = `incident-banner ${kind}`;
   mark.replaceWith(shape(kind));
-  text.replaceChildren(h("b", {}, title), counts && ` ${t("incident.banner.vms", { counts })}`);
+  text.replaceChildren(h("b", {}, title), counts && ` ${counts}.`);
 }
 
 /** The entry stays after the end, since the page then says what remains to be done. */

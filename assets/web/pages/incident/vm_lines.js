@@ -19,6 +19,7 @@ export const STATE_SHAPES = {
   restarting: "work",
   running: "run",
   restarted: "run",
+  returned: "run",
   stopped: "stop",
 };
 

@@ -13,7 +13,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.cluster_selftest import progress, records
 from girginosvm.features.administration.cluster_selftest.anonymous import private_words
-from girginosvm.features.administration.cluster_selftest.records import OwnObject, Setup
+from girginosvm.features.administration.cluster_selftest.records import OwnObject, Setup, StepKind
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.storage.image.local_images import add_guest_of_selftest
 from girginosvm.state.tx import Tx
@@ -72,42 +72,49 @@ class BeginClusterSelftest(Command, frozen=True, kw_only=True):
     size_bytes: Annotated[int, field("Size of that file in bytes.", ge=1)]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        if (last := records.last_run(tx)) is not None and not last.has_ended:
-            detail = phrase("the acceptance test is already running")
-            raise Conflict("selftest-running", detail, hint="girginosvm cluster selftest show")
-        hosts = records.present_hosts(tx)
-        if not hosts:
-            raise Conflict("no-node", phrase("no node is ready for VMs yet; try again in a few seconds"))
-        _forget_old_runs(tx)
-        run, words = tx.new_id(), private_words(tx)
-        name = records.project_name(run)
-        image = add_guest_of_selftest(tx, name, hosts[0].id, sha256=self.sha256, size_bytes=self.size_bytes)
-        records.store_object(tx, OwnObject(id=image, kind="image", run=run, name=name))
-        largest_mtu = tx.value(
-            "SELECT max(mtu) FROM network WHERE kind = 'vpc' AND id NOT IN (SELECT id FROM selftest_object)"
-        )
-        setup = Setup(
-            hosts=hosts,
-            named_networks=self.networks,
-            project=name,
-            image=image,
-            home_vpc=_create_vpc(tx, run, name, name, _HOME_MTU),
-            tested_vpc=_create_vpc(tx, run, f"{name}-vpc", name, largest_mtu or _USUAL_VPC_MTU),
-            private_words=words,
-        )
-        tx.insert(
-            "selftest_run",
-            id=run,
-            created_index=tx.index,
-            state="running",
-            started_ms=tx.log_time_ms,
-            changed_ms=tx.log_time_ms,
-            setup=msgspec.json.encode(setup, order="deterministic").decode(),
-        )
-        for host in hosts:
-            tx.insert("selftest_part", node=host.id, heard_ms=tx.log_time_ms)
-        tx.event("selftest.started", "selftest", run, event_text("selftest.started"))
-        return {"run": run}
+        return {"run": begin_run(tx, self)}
+
+
+def begin_run(tx: Tx, request: BeginClusterSelftest, host_run: str = "", only_steps: tuple[StepKind, ...] = ()) -> str:
+    """Begin a run, and return its ID. ``host_run`` is the upgrade of hosts that ends with it."""
+    if (last := records.last_run(tx)) is not None and not last.has_ended:
+        detail = phrase("the acceptance test is already running")
+        raise Conflict("selftest-running", detail, hint="girginosvm cluster selftest show")
+    hosts = records.present_hosts(tx)
+    if not hosts:
+        raise Conflict("no-node", phrase("no node is ready for VMs yet; try again in a few seconds"))
+    _forget_old_runs(tx)
+    run, words = tx.new_id(), private_words(tx)
+    name = records.project_name(run)
+    image = add_guest_of_selftest(tx, name, hosts[0].id, sha256=request.sha256, size_bytes=request.size_bytes)
+    records.store_object(tx, OwnObject(id=image, kind="image", run=run, name=name))
+    largest_mtu = tx.value(
+        "SELECT max(mtu) FROM network WHERE kind = 'vpc' AND id NOT IN (SELECT id FROM selftest_object)"
+    )
+    setup = Setup(
+        hosts=hosts,
+        named_networks=request.networks,
+        project=name,
+        image=image,
+        home_vpc=_create_vpc(tx, run, name, name, _HOME_MTU),
+        tested_vpc=_create_vpc(tx, run, f"{name}-vpc", name, largest_mtu or _USUAL_VPC_MTU),
+        private_words=words,
+        host_run=host_run,
+        only_steps=only_steps,
+    )
+    tx.insert(
+        "selftest_run",
+        id=run,
+        created_index=tx.index,
+        state="running",
+        started_ms=tx.log_time_ms,
+        changed_ms=tx.log_time_ms,
+        setup=msgspec.json.encode(setup, order="deterministic").decode(),
+    )
+    for host in hosts:
+        tx.insert("selftest_part", node=host.id, heard_ms=tx.log_time_ms)
+    tx.event("selftest.started", "selftest", run, event_text("selftest.started"))
+    return run
 
 
 def _forget_old_runs(tx: Tx) -> None:
@@ -141,7 +148,5 @@ class CancelClusterSelftest(Command, frozen=True, kw_only=True):
         run = records.last_run(tx)
         if run is None or run.state != "running":
             raise Conflict("not-cancellable", phrase("no acceptance test is trying anything now"))
-        for node in tx.column("SELECT node FROM selftest_part ORDER BY node"):
-            progress.break_off(tx, run, node, "postponed", phrase("the test was cancelled"))
-        tx.event("selftest.cancel-asked", "selftest", run.id, event_text("selftest.cancel-asked"))
+        progress.cancel(tx, run)
         return {"run": run.id}

@@ -17,10 +17,14 @@ from girginosvm.hypervisor.trial.guest_image import image_file
 
 
 async def _begin(context: NodeContext, command: StartClusterSelftest, actor: Actor) -> Command:
+    sha256, size_bytes = describe_guest()
+    return BeginClusterSelftest(networks=command.networks, sha256=sha256, size_bytes=size_bytes)
+
+
+def describe_guest() -> tuple[str, int]:
+    """Return the checksum and the size of the image that the VMs of the test boot."""
     image = image_file()
-    return BeginClusterSelftest(
-        networks=command.networks, sha256=hashlib.sha256(image).hexdigest(), size_bytes=len(image)
-    )
+    return hashlib.sha256(image).hexdigest(), len(image)
 
 
 async def _ask_guest(context: NodeContext, request: AskSelftestGuest, actor: Actor) -> SelftestGuest:

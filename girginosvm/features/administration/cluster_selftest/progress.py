@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.project_commands import RemoveProject
 from girginosvm.features.access.customer.records import project_named
-from girginosvm.features.administration.cluster_selftest import leftovers
+from girginosvm.features.administration.cluster_selftest import leftovers, scope
 from girginosvm.features.administration.cluster_selftest.records import (
     Run,
     Step,
@@ -80,6 +81,13 @@ def break_off(tx: Tx, run: Run, node: str, state: StepState, says: Message, advi
     end_part(tx, run, node)
 
 
+def cancel(tx: Tx, run: Run) -> None:
+    """End the parts of all nodes."""
+    for node in tx.column("SELECT node FROM selftest_part ORDER BY node"):
+        break_off(tx, run, node, "postponed", phrase("the test was cancelled"))
+    tx.event("selftest.cancel-asked", "selftest", run.id, event_text("selftest.cancel-asked"))
+
+
 def end_part(tx: Tx, run: Run, node: str) -> None:
     """Record that a node has no further steps. After the last node, nothing can be created for the run."""
     tx.execute("DELETE FROM selftest_part WHERE node = ?", (node,))
@@ -102,5 +110,8 @@ def _end(tx: Tx, run: Run) -> None:
     postponed = tx.value("SELECT count(*) FROM selftest_step WHERE run = ? AND state = 'postponed'", (run.id,))
     state = "failed" if failed else "incomplete" if postponed else "passed"
     tx.execute("UPDATE selftest_run SET state = ?, changed_ms = ? WHERE id = ?", (state, tx.log_time_ms, run.id))
+    if run.setup.host_run:
+        setup = msgspec.json.encode(scope.with_reported_versions(tx, run.setup), order="deterministic").decode()
+        tx.execute("UPDATE selftest_run SET setup = ? WHERE id = ?", (setup, run.id))
     text = event_text("selftest.failed", count=failed) if failed else event_text(f"selftest.{state}")
     tx.event(f"selftest.{state}", "selftest", run.id, text)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -23,8 +23,6 @@ from girginosvm.features.administration.cluster_selftest.records import (
 from girginosvm.features.network.network.records import all_networks
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
-
-_VERSIONS: Final = ("os", "kernel", "qemu", "libvirt", "release")
 
 
 class SelftestHost(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,7 +65,8 @@ class HostChange(msgspec.Struct, frozen=True):
 class ClusterSelftest(msgspec.Struct, frozen=True, kw_only=True):
     """The last run. ``state`` is `cleaning` while the cluster deletes what is left, and `incomplete` if a step was
     postponed. ``changes``: of the hosts since ``passed_at``. ``leftovers``: the first objects that are not deleted.
-    ``public_networks``: those that a run tests only if they are named."""
+    ``public_networks``: those that a run tests only if they are named. ``only_steps``: the kinds of steps of a run
+    after an upgrade of hosts, if its packages do not concern all."""
 
     run: str = ""
     state: Literal["never"] | RunState = "never"
@@ -77,6 +76,7 @@ class ClusterSelftest(msgspec.Struct, frozen=True, kw_only=True):
     changes: list[HostChange] = []
     leftovers: list[str] = []
     public_networks: list[str] = []
+    only_steps: tuple[StepKind, ...] = ()
     hosts: list[SelftestHost] = []
     steps: list[ClusterSelftestStep] = []
 
@@ -118,6 +118,7 @@ class ShowClusterSelftest(Query, frozen=True, kw_only=True):
             changes=_changes(passed.setup.hosts, records.present_hosts(reader)) if passed else [],
             leftovers=leftovers.names(reader),
             public_networks=public,
+            only_steps=run.setup.only_steps,
             hosts=[_host(host, host.name) for host in run.setup.hosts],
             steps=[] if self.brief else [_shown(node, step) for node, step in _steps(reader, run)],
         )
@@ -154,7 +155,7 @@ def _ended_at(run: Run) -> str | None:
 
 
 def _host(host: HostVersions, name: str) -> SelftestHost:
-    return SelftestHost(name=name, **{version: getattr(host, version) for version in _VERSIONS})
+    return SelftestHost(name=name, **{version: getattr(host, version) for version in records.VERSIONS})
 
 
 def _changes(before: list[HostVersions], now: list[HostVersions]) -> list[HostChange]:
@@ -164,7 +165,7 @@ def _changes(before: list[HostVersions], now: list[HostVersions]) -> list[HostCh
         if host.id not in tested:
             changes.append(HostChange(host.name, "added"))
             continue
-        for name in _VERSIONS:
+        for name in records.VERSIONS:
             if (old := getattr(tested[host.id], name)) != getattr(host, name):
                 changes.append(HostChange(host.name, name, old, getattr(host, name)))
     return changes

@@ -36,6 +36,7 @@ StepKind = Literal[
 ]
 ObjectKind = Literal["vm", "network", "image", "repository"]
 NAME_PREFIX: Final = "selftest-"
+VERSIONS: Final = ("os", "kernel", "qemu", "libvirt", "release")
 # Subjects that are not objects of users: the networks between the nodes, and the test's own VPC.
 CLUSTER_NETWORK, REPLICATION_NETWORK, OWN_VPC = OWN_SUBJECTS = ("(cluster)", "(replication)", "(VPC)")
 _Name = Annotated[str, msgspec.Meta(max_length=300)]
@@ -56,9 +57,10 @@ class HostVersions(Record, frozen=True, kw_only=True):
     release: str
 
 
-class Setup(msgspec.Struct, frozen=True, kw_only=True):
+class Setup(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What a run was started with. Its VMs are in ``home_vpc``, except those that test a network; ``tested_vpc`` stands
-    for the VPCs of users. ``private_words`` has what replaces each name in a report."""
+    for the VPCs of users. ``private_words`` has what replaces each name in a report. A run that ends the upgrade
+    ``host_run`` may have ``only_steps``."""
 
     hosts: list[HostVersions]
     named_networks: tuple[str, ...]
@@ -67,6 +69,12 @@ class Setup(msgspec.Struct, frozen=True, kw_only=True):
     home_vpc: str
     tested_vpc: str
     private_words: dict[str, str]
+    host_run: str = ""
+    only_steps: tuple[StepKind, ...] = ()
+
+    def has_step(self, kind: StepKind) -> bool:
+        """Whether the run tries steps of this kind."""
+        return not self.only_steps or kind in self.only_steps
 
 
 class Run(Record, frozen=True, kw_only=True, rename={"setup_json": "setup"}):

@@ -58,6 +58,7 @@ class StepRunner:
 
     def __init__(self, context: NodeContext, run: Run) -> None:
         self._context, self._run = context, run
+        self._has_step = run.setup.has_step
         self._number = 0
         self._waits_for: Message | str = ""
         self.started_s = context.clock.wall_ms() / 1000
@@ -67,6 +68,8 @@ class StepRunner:
         self, kind: StepKind, subject: str, work: Callable[[], Awaitable[Message]], peer: str = ""
     ) -> StepState:
         """Do a step and report it. ``work`` returns what it has found, or raises why it has not passed."""
+        if not self._has_step(kind):
+            return "left-out"
         step = Step(kind=kind, state="running", subject=subject, peer=peer)
         if self.is_skipping:
             step = replace(step, state="left-out", says=phrase("it needs an earlier step, which has not passed"))

@@ -34,6 +34,7 @@ MANIFEST: Final = Feature(
         requests.PowerOffHost,
         reports.StartHostRun,
         reports.AdvanceHostRun,
+        reports.BeginHostRunTest,
         reports.ReportHostStep,
     ),
     schema=schema.CHANGES,

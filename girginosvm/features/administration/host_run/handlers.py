@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.cluster_selftest.records import last_pass
 from girginosvm.features.administration.host_packages.handlers import show_packages
 from girginosvm.features.administration.host_packages.requests import ShowPackages
 from girginosvm.features.administration.host_packages.upgrade_forecast import UpgradeForecast
@@ -26,6 +27,7 @@ from girginosvm.features.administration.host_run.start import begin
 from girginosvm.features.administration.host_run.start_time import parse_start_ms
 from girginosvm.features.administration.host_run.upgrade import possible_job_ids
 from girginosvm.features.cluster.node.other_nodes import ask_node
+from girginosvm.features.cluster.safeguard.service import available_safeguards, is_safeguard_on
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.versions import since
@@ -41,6 +43,16 @@ def _require_exclusions(reader: Reader) -> None:
     """Raise Conflict while a host may have an earlier release, which would install what is excluded."""
 
 
+def _ends_with_test(reader: Reader, *, wish: bool | None) -> bool:
+    """Return whether an upgrade ends with the test. Without an earlier pass, it does so only on request."""
+    if wish is None:
+        return is_safeguard_on(reader, "upgrade-test") and last_pass(reader) is not None
+    if wish and "upgrade-test" not in available_safeguards(reader):
+        detail = phrase("an upgrade of hosts can end with the acceptance test when all nodes have been upgraded")
+        raise Conflict("level-low", detail, hint="girginosvm membership status")
+    return wish
+
+
 async def upgrade_hosts(context: NodeContext, request: UpgradeHosts, actor: Actor) -> HostRunPlan:
     """See ``UpgradeHosts``."""
     if request.all == bool(request.nodes):
@@ -51,7 +63,10 @@ async def upgrade_hosts(context: NodeContext, request: UpgradeHosts, actor: Acto
         )
     if request.exclude:
         await context.read(_require_exclusions)
-    options = UpgradeOptions(security=request.security, reboot_only=request.reboot_only, exclude=request.exclude)
+    test = await context.read(lambda reader: _ends_with_test(reader, wish=request.test))
+    options = UpgradeOptions(
+        security=request.security, reboot_only=request.reboot_only, exclude=request.exclude, test=test
+    )
     now_ms = await context.read(lambda reader: context.log_clock.now_ms(reader.log_time_ms))
     start = StartHostRun(
         kind="upgrade",

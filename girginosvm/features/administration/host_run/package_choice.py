@@ -25,11 +25,12 @@ _GIVEN_UP: Final = phrase("this kernel was booted once and given up, so no later
 
 
 class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The ``options`` of an upgrade."""
+    """The ``options`` of an upgrade. With ``test`` it ends with the acceptance test."""
 
     security: bool = False
     reboot_only: bool = False
     exclude: tuple[str, ...] = ()
+    test: bool = False
 
 
 def select(waiting: Sequence[Package], options: UpgradeOptions) -> list[Package]:

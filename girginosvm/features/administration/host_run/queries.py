@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import ClassVar
+from typing import Annotated, ClassVar
+
+from msgspec.structs import replace
 
 from girginosvm.core.action import Query, action
+from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_packages.choice_records import read_choice
-from girginosvm.features.administration.host_run import service
+from girginosvm.features.administration.host_run import closing_test, service
 from girginosvm.features.administration.host_run.belongings.returns import staying_away
 from girginosvm.features.administration.host_run.belongings.stored import missing_of, remedy_for
 from girginosvm.features.administration.host_run.records import ENDED, Run, Turn, find_run, load_turns
@@ -32,13 +35,21 @@ class ShowHostRun(Query, frozen=True, kw_only=True):
     """It also says what the run waits for, or why it has stopped."""
 
     etag_rows: ClassVar = (("host_run", "one"),)
+    brief: Annotated[bool, field("Show only the state of the run and the step of each host.")] = False
 
     def fetch(self, reader: Reader) -> HostRunStatus:
         if (run := find_run(reader)) is None:
             return HostRunStatus()
         turns = sorted(load_turns(reader), key=lambda turn: (not turn.turn_index, turn.turn_index))
+        absent, test = unreachable_nodes(reader), closing_test.find_test(reader, run)
+        hosts = [_describe_host(reader, run, turn, is_absent=turn.node in absent) for turn in turns]
+        if self.brief:
+            hosts = [replace(host, left_out=()) for host in hosts]
+            return HostRunStatus(
+                id=run.id, kind=run.kind, state=run.state, hosts=hosts, test=test.state if test else None
+            )
         missing = [] if run.state in ENDED else [thing for turn in turns for thing in _missing_things(turn)]
-        why, absent = read_why(run.why), unreachable_nodes(reader)
+        why = read_why(run.why)
         advice = _advice(reader, run, lacks_something=bool(missing))
         return HostRunStatus(
             id=run.id,
@@ -52,7 +63,8 @@ class ShowHostRun(Query, frozen=True, kw_only=True):
             why_said=why,
             advice=advice.text if advice else "",
             advice_said=advice,
-            hosts=[_describe_host(reader, run, turn, is_absent=turn.node in absent) for turn in turns],
+            hosts=hosts,
+            test=test.state if test else None,
             missing=missing,
             away=[vm for turn in turns for vm in staying_away(reader, turn)],
         )
@@ -95,6 +107,14 @@ def _advice(reader: Reader, run: Run, *, lacks_something: bool) -> Message | Non
             "repair what is missing, and run girginosvm node upgrade resume; if it is gone for good, "
             "run girginosvm node upgrade resume --accept-missing"
         )
+    test = closing_test.find_test(reader, run)
+    if test and (run.state, test.state) == ("stopped", "failed"):
+        return phrase(
+            "girginosvm cluster selftest show names the cause; correct it, and repeat the test with "
+            "girginosvm node upgrade resume; or run node upgrade cancel"
+        )
+    if test and (run.state, test.state) == ("done", "incomplete"):
+        return phrase("the acceptance test has no result; girginosvm cluster selftest show says why")
     node = service.left_in_maintenance(reader)
     if run.state == "stopped" and node:
         return phrase(

@@ -5,9 +5,14 @@ from __future__ import annotations
 from typing import Annotated, Literal
 
 from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Problem
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.administration.host_run import left_maintenance, service
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.cluster_selftest.commands import BeginClusterSelftest, begin_run
+from girginosvm.features.administration.cluster_selftest.records import StepKind
+from girginosvm.features.administration.cluster_selftest.records import last_run as last_test
+from girginosvm.features.administration.host_run import closing_test, left_maintenance, service
 from girginosvm.features.administration.host_run.belongings.stored import (
     MAX_MISSING,
     Belonging,
@@ -127,6 +132,40 @@ class AdvanceHostRun(Command, frozen=True, kw_only=True):
             case "finish":
                 service.change_run(tx, state="done", why="")
                 service.record_event(tx, run, "host_run.done")
+
+
+@action(
+    "POST /v1/host-run/test",
+    permission="host.report",
+    summary="Begin the acceptance test with which an upgrade of hosts ends",
+    audit="begin the acceptance test after an upgrade of hosts",
+    response=Answer,
+    levels=(5,),
+)
+class BeginHostRunTest(Command, frozen=True, kw_only=True):
+    """Sent by the leader when all hosts are done. The run stops if the test cannot begin."""
+
+    run: Id
+    revision: Annotated[int, field("The revision that the leader has read.", ge=0)]
+    only_steps: Annotated[tuple[StepKind, ...], field("The kinds of steps; empty: all.", max_length=100)] = ()
+    sha256: Annotated[str, field("SHA-256 checksum of the guest's image.", max_length=64)]
+    size_bytes: Annotated[int, field("Size of that file in bytes.", ge=1)]
+
+    def apply(self, tx: Tx) -> Answer:
+        run, last = find_run(tx), last_test(tx)
+        is_current = run is not None and (run.id, run.revision) == (self.run, self.revision)
+        if run is None or not is_current or run.state in (*ENDED, "stopped") or (last and not last.has_ended):
+            return {"accepted": False}
+        request = BeginClusterSelftest(sha256=self.sha256, size_bytes=self.size_bytes)
+        try:
+            with tx.savepoint():
+                begin_run(tx, request, run.id, self.only_steps)
+        except Problem as refusal:
+            why = phrase("all hosts are done, but the acceptance test cannot begin: {reason}", reason=refusal.cause)
+            service.stop(tx, run, None, closing_test.FAILURE_CODE, why)
+        else:
+            service.change_run(tx, state="running", why=store_why(closing_test.IS_RUNNING))
+        return {"accepted": True}
 
 
 @action(

@@ -57,6 +57,10 @@ class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
         str, field("Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00; without a zone: UTC.", max_length=64)
     ] = ""
     stop_unmovable: StopUnmovable = False
+    test: Annotated[
+        bool | None,
+        field("End with the steps of the acceptance test that the packages concern. Default: safeguard upgrade-test."),
+    ] = None
     dry_run: DryRun = False
 
 

@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.administration.cluster_selftest.records import RunState as TestState
 from girginosvm.features.administration.host_packages.choice_records import LeftOut
 from girginosvm.features.administration.host_run.belongings.stored import BelongingKind
 from girginosvm.features.administration.host_run.records import Kind, RunState, Step
@@ -87,7 +88,7 @@ class VmAway(msgspec.Struct, frozen=True, kw_only=True):
 class HostRunStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The last run; ``state`` is none if there was none. ``why``: what it waits for or, with ``code``, why it has
     stopped. ``advice``: what a user can do now. ``missing``: what the host in its turn lacks. ``away``: the VMs that
-    have not returned to a host whose turn has ended."""
+    have not returned to a host whose turn has ended. ``test``: the state of an upgrade's acceptance test."""
 
     id: str = ""
     kind: Kind | None = None
@@ -103,6 +104,7 @@ class HostRunStatus(msgspec.Struct, frozen=True, kw_only=True):
     hosts: list[HostInRun] = []
     missing: list[MissingThing] = []
     away: list[VmAway] = []
+    test: TestState | None = None
 
 
 class HostRunChanged(msgspec.Struct, frozen=True, kw_only=True):

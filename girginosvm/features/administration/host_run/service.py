@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_run.closing_test import cancel_test
 from girginosvm.features.administration.host_run.records import (
     ENDED,
     TURN,
@@ -207,6 +208,7 @@ def cancel(tx: Tx, run: Run) -> None:
             _return_vote(tx, turn)
         if not turn.is_unverified:
             _end_maintenance(tx, turn)
+    cancel_test(tx, run)
     change_run(tx, state="cancelled", code="", why="")
     record_event(tx, run, "host_run.cancelled")
 

@@ -11,7 +11,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, ErrorInfo, NoQuorum, Problem, SafetyCheckFailed
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
-from girginosvm.features.administration.host_run import plan, service
+from girginosvm.features.administration.host_run import closing_test, plan, service
 from girginosvm.features.administration.host_run.facts import is_leaving, is_unmovable, load_facts, preview_evacuation
 from girginosvm.features.administration.host_run.left_maintenance import left_maintenances
 from girginosvm.features.administration.host_run.records import ENDED, Needs, Run, Turn, find_run
@@ -132,6 +132,8 @@ def _notes(start: StartHostRun, hosts: Sequence[PlannedHost], facts: plan.Facts)
     nodes = facts.cluster.nodes
     if start.kind == "upgrade":
         yield phrase("the plan follows each host's last check for packages; the run begins with a new one")
+    if closing_test.is_wanted(Run(id="", kind=start.kind, state="checking", options=start.options)):
+        yield phrase("the run ends with the steps of the acceptance test that its packages concern")
     if all(host.restarts is False for host in hosts):
         return
     if len(nodes) == 1:

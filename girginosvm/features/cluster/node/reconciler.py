@@ -17,6 +17,7 @@ from girginosvm.features.cluster.node.capabilities import NodeCapabilities
 from girginosvm.features.cluster.node.commands import ReportNode
 from girginosvm.features.cluster.node.kvm import KvmStatus, kvm_status
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.host_turns import last_turn_end_ms
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -30,7 +31,7 @@ class NodeReconciler:
     node available for new VMs. A single node sends none."""
 
     name = "node"
-    watched_tables = ()
+    watched_tables = ("host_turn",)
     # A node that was alone begins with heartbeats soon after another one has joined.
     resync_s = 15.0
 
@@ -41,6 +42,7 @@ class NodeReconciler:
         self._last_report_ms = 0
         self._last_check_ms = 0
         self._replication_address = ""
+        self._turn_end_ms = 0
         self._last_kvm: KvmStatus | None = None
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
@@ -56,6 +58,8 @@ class NodeReconciler:
         with contextlib.suppress(HostError):  # a damaged file must not stop the heartbeats
             if (address := self._context.host.networking.replication_address()) != self._replication_address:
                 self._replication_address, is_current = address, False
+        if (turn_end_ms := await self._context.read(last_turn_end_ms)) != self._turn_end_ms:  # it may have new packages
+            self._turn_end_ms, is_current = turn_end_ms, False
         if is_current and not heartbeat_is_due:
             return None
         facts = await self._context.host.facts.observe()

@@ -18,6 +18,7 @@ SafeguardName = Literal[
     "team-limits",
     "operator-decisions",
     "team-offers",
+    "upgrade-test",
     "vlan-trunk",
 ]
 
@@ -89,6 +90,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a team uses only the networks, pools, plans, devices, images and destinations that are offered to it",
         risk="each team can use all networks, pools, plans and destinations that no project owns, also your own",
+    ),
+    "upgrade-test": Safeguard(
+        level=5,
+        rule="an upgrade of hosts ends with the steps of the acceptance test that its packages concern",
+        risk="an upgrade of hosts can break migrations or backups without anyone noticing",
     ),
     "vlan-trunk": Safeguard(
         level=5,

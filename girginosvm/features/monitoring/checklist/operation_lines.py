@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.administration.cluster_selftest.queries import ShowClusterSelftest
+from girginosvm.features.administration.host_run import closing_test
 from girginosvm.features.monitoring.alert.rules import RULES, settings_of
 from girginosvm.features.monitoring.alert_channel.records import StoredChannel, all_channels
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine
@@ -68,6 +69,8 @@ def acceptance_line(reader: Reader) -> ChecklistLine:
     if result.state != "passed":
         return line("acceptance-test", "open", f"acceptance-test.{result.state}", "show-acceptance-test")
     if names := {change.node for change in result.changes}:
+        if closing_test.is_ahead(reader):
+            return line("acceptance-test", "running", "acceptance-test.after-run")
         values: dict[str, str | int] = {"count": len(names), "name": min(names)}
         return line("acceptance-test", "open", "acceptance-test.changed", "run-acceptance-test", **values)
     return line("acceptance-test", "ok", "acceptance-test.ok")

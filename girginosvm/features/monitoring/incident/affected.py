@@ -64,6 +64,13 @@ class Finding(NamedTuple):
     lost_pool: str = ""
 
 
+class Past(NamedTuple):
+    """By the IDs of VMs: their moves away from a failed node, and the times at which they have come back with one."""
+
+    moves: Mapping[str, Move]
+    returns: Mapping[str, int]
+
+
 class AffectedVm(Record, frozen=True, kw_only=True):
     """A VM as the database has it. ``place`` is that of its state in ``STATES``."""
 
@@ -110,8 +117,9 @@ def _json(value: object) -> str:
 class _Evidence:
     """Weighs the answers of hosts against the database."""
 
-    def __init__(self, reader: Reader, seen: Sightings, causes: list[IncidentCause], moves: Mapping[str, Move]) -> None:
-        self._seen, self._moves, self._names = seen, moves, node_names(reader)
+    def __init__(self, reader: Reader, seen: Sightings, causes: list[IncidentCause], past: Past) -> None:
+        self._seen, self._names = seen, node_names(reader)
+        self._moves, self._returns = past
         self.lost = {cause.id: cause for cause in causes if cause.kind in ("node", "silent")}
         self.unheard = set(self._names if seen.cut_off else self.lost)  # their stored states are not the present ones
         self._pools = {
@@ -129,12 +137,12 @@ class _Evidence:
 
     def vms(self) -> list[str]:
         """Return the IDs of the VMs about which there is more to say than that their node is not heard."""
-        return sorted({*self._said, *self._pools, *self._moves})
+        return sorted({*self._said, *self._pools, *self._moves, *self._returns})
 
     def judge(self, vm: _StoredVm) -> Finding | None:
         """Return the state of a VM, or None if the incident does not concern it."""
         said = self._said.get(vm.id, {})
-        own, move, pool = said.get(vm.node), self._moves.get(vm.id), self._pools.get(vm.id)
+        own, pool = said.get(vm.node), self._pools.get(vm.id)
         state = own.state if own else "unknown" if vm.node in self.unheard else vm.state
         runner = next((node for node, other in said.items() if node != vm.node and other.state == "running"), "")
         if runner and state == "running" and (own or self._seen.now_ms - vm.at_ms > _OVERLAP_MS):
@@ -150,11 +158,20 @@ class _Evidence:
             return Finding("frozen", own.frozen_since)
         if pool and state == "running" and vm.id in self._waiting:
             return Finding("frozen", pool.since, lost_pool=pool.name)
+        return self._after_failure(vm, state, pool)
+
+    def _after_failure(self, vm: _StoredVm, state: str, pool: IncidentCause | None) -> Finding | None:
+        """Return the state of a VM whose host is heard, and which is neither frozen nor running twice."""
+        move = self._moves.get(vm.id)
+        if move and move.former_node == self._names.get(vm.node) and state == "running" and not move.is_under_way:
+            return Finding("returned")
         if move:
             return Finding(_state_after(move, vm, state), rfc3339(move.at_ms), move.former_node)
         found: VmState = "running" if state == "running" else "down" if vm.should_run else "stopped"
         if pool:
             return Finding(found, pool.since, lost_pool=pool.name)
+        if found == "running" and vm.id in self._returns and vm.node not in self.lost:
+            return Finding("returned", rfc3339(self._returns[vm.id]))
         return Finding(found) if found == "down" or vm.node in self.lost else None
 
 
@@ -165,11 +182,9 @@ def _state_after(move: Move, vm: _StoredVm, state: str) -> VmState:
     return "restarted" if state == "running" else "down" if vm.should_run else "stopped"
 
 
-def find_affected(
-    reader: Reader, seen: Sightings, causes: list[IncidentCause], moves: Mapping[str, Move], limit: int
-) -> Affected:
+def find_affected(reader: Reader, seen: Sightings, causes: list[IncidentCause], past: Past, limit: int) -> Affected:
     """Return the first ``limit`` VMs that the incident concerns, those that are missed most first, and count all."""
-    evidence = _Evidence(reader, seen, causes, moves)
+    evidence = _Evidence(reader, seen, causes, past)
     findings = {vm.id: evidence.judge(vm) for vm in reader.load(_StoredVm, _STORED, (_json(evidence.vms()),))}
     places = {vm: STATES.index(finding.state) if finding else -1 for vm, finding in findings.items()}
     params = (_json(places), _json(sorted(evidence.unheard)))

@@ -9,7 +9,7 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 
 # In the order in which VMs are listed.
-VmState = Literal["duplicate", "frozen", "down", "unknown", "restarting", "running", "restarted", "stopped"]
+VmState = Literal["duplicate", "frozen", "down", "unknown", "restarting", "running", "restarted", "returned", "stopped"]
 Step = Literal[
     "",
     "wait",
@@ -25,7 +25,7 @@ Step = Literal[
     "inspect",
     "power-off",
 ]
-TaskKind = Literal["unprotected", "old-disks", "away"]
+TaskKind = Literal["unprotected", "old-disks", "away", "failback", "move-back"]
 
 
 class IncidentCause(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,7 +56,8 @@ class IncidentVm(msgspec.Struct, frozen=True, kw_only=True):
 
     ``state``: `unknown` if nobody can tell, and then ``last_known`` has the last report; `frozen`; `down` if its host
     says that it does not run although it should; `restarting` or `restarted` on another node; `running` or `stopped`
-    in spite of the incident; `duplicate` if ``former_node`` runs it too.
+    in spite of the incident; `duplicate` if ``former_node`` runs it too; `returned` if it runs on the node that had
+    failed.
 
     ``step``: `wait` for a failover or a restart; `promote` its copy on ``target``; `restore` its backup of
     ``backup_at`` on ``target``; neither, if that is `impossible`; `recover` it in a way that only the dry run
@@ -111,12 +112,14 @@ class IncidentCommand(msgspec.Struct, frozen=True):
 
 class IncidentTask(msgspec.Struct, frozen=True, kw_only=True):
     """What remains to be done for ``count`` VMs, of which ``names`` has the first ones. ``kind``: they are
-    `unprotected`; their `old-disks` are retained; or their old disks are on a node that is still `away`."""
+    `unprotected`; their `old-disks` are retained; or their old disks are on a node that is still `away`.
+    They can return to ``node``, which is back: by a `failback`, or with a migration each (`move-back`)."""
 
     kind: TaskKind
     count: int
     names: list[str]
     says: str
+    node: str = ""
 
 
 class Incident(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,8 +8,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from girginosvm.features.monitoring.incident import aftermath
-from girginosvm.features.monitoring.incident.affected import Affected, find_affected
+from girginosvm.core.texts.plurals import fill
+from girginosvm.features.monitoring.incident import aftermath, returns
+from girginosvm.features.monitoring.incident.affected import Affected, Past, find_affected
 from girginosvm.features.monitoring.incident.causes import find_causes
 from girginosvm.features.monitoring.incident.moves import find_moves
 from girginosvm.features.monitoring.incident.responses import (
@@ -29,6 +30,17 @@ MAX_CUSTOMERS: Final = 50
 _MAX_COMMANDS: Final = 12
 _AFTERMATH_MS: Final = 86_400_000
 _EARLY_MOVE_MS: Final = 60_000  # a standby node can take a VM over before the leader misses its node
+_STATE_TEXTS: Final = {
+    "duplicate": "{n|runs|run} twice",
+    "frozen": "{n|is|are} frozen",
+    "down": "{n|is|are} down",
+    "unknown": "{n|is|are} in an unknown state",
+    "restarting": "{n|is|are} restarting",
+    "running": "{n|is|are} still running",
+    "restarted": "{n|has|have} restarted elsewhere",
+    "returned": "{n|is back on its|are back on their} host",
+    "stopped": "{n|is|are} stopped",
+}
 
 
 def describe_incident(reader: Reader, seen: Sightings, limit: int) -> Incident:
@@ -36,16 +48,21 @@ def describe_incident(reader: Reader, seen: Sightings, limit: int) -> Incident:
     causes = find_causes(reader, seen)
     since = min((cause.since for cause in causes if cause.since), default=None)
     yesterday_ms = seen.now_ms - _AFTERMATH_MS
-    moves = find_moves(reader, parse_time_ms(since) - _EARLY_MOVE_MS if since else yesterday_ms)
+    begin_ms = parse_time_ms(since) - _EARLY_MOVE_MS if since else yesterday_ms
+    moves = find_moves(reader, begin_ms)
+    absences = [] if seen.cut_off else returns.ended_absences(reader, begin_ms, moves)
     remaining = [] if seen.cut_off else aftermath.remaining_tasks(reader)
     ended_ms = 0 if causes else aftermath.last_end_ms(reader)
     has_old_disks = any(task.kind != "unprotected" for task in remaining)
     if not (causes or moves or has_old_disks or ended_ms > yesterday_ms):
         return Incident(state="none", says="no node, quorum or storage pool is lost", node=seen.name, quorum=True)
-    affected = find_affected(reader, seen, causes, moves, limit)
+    affected = find_affected(reader, seen, causes, Past(moves, returns.returned_vms(reader, absences)), limit)
     vms = describe_vms(reader, seen, causes, affected.vms)
     causes = [replace(cause, stranded=_is_stranded(cause, vms)) for cause in causes]
     commands = [*_commands(seen, causes, affected), *(aftermath.COMMANDS.get(task.kind) for task in remaining)]
+    for task, command in returns.ways_back(reader, absences):
+        remaining.append(task)
+        commands.append(command)
     return Incident(
         state="active" if causes else "over",
         says=_says(causes, affected),
@@ -74,11 +91,12 @@ def _is_stranded(cause: IncidentCause, vms: list[IncidentVm]) -> bool:
 
 
 def _says(causes: list[IncidentCause], affected: Affected) -> str:
-    counts = ", ".join(f"{count} {state}" for state, count in affected.counts.items())
+    counts = ", ".join(fill(f"{{n|1 VM|{{n}} VMs}} {_STATE_TEXTS[state]}", n=n) for state, n in affected.counts.items())
     if not causes:
-        return "the incident is over: no node, quorum or storage pool is lost" + (f". VMs: {counts}" if counts else "")
-    more = f", and more is lost ({len(causes) - 1})" if len(causes) > 1 and causes[0].kind != "quorum" else ""
-    return f"{causes[0].says}{more}. " + (f"VMs: {counts}" if counts else "This concerns no VM")
+        return "the incident is over: no node, quorum or storage pool is lost" + (f". {counts}" if counts else "")
+    others = 0 if causes[0].kind == "quorum" else len(causes) - 1
+    more = fill(", and {n|1 more node or storage pool is|{n} more nodes or storage pools are} lost", n=others)
+    return f"{causes[0].says}{more if others else ''}. {counts or 'This concerns no VM'}"
 
 
 def _hosts(seen: Sightings) -> list[IncidentHost]:

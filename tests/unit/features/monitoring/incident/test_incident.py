@@ -16,6 +16,7 @@ from girginosvm.features.cluster.membership.cluster_view import ClusterView
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.cluster.node.commands import BeginMaintenance
 from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.ha.planned_move.failback_commands import FailBack
 from girginosvm.features.ha.planned_move.host_shutdown_commands import BeginHostShutdown
 from girginosvm.features.monitoring.incident import causes
 from girginosvm.features.vm.start_order.commands import ReportStartWait
@@ -272,3 +273,24 @@ def test_terminal_shows_each_vm_with_its_step_and_ends_with_the_commands(engine:
     write(readable_incident(msgspec.to_builtins(incident_of(engine))), "table", out := io.StringIO())
     assert "web  unknown  last known: running; on first" in out.getvalue()
     assert out.getvalue().splitlines()[-2] == "girginosvm node recover first"
+
+
+def test_vms_that_came_back_with_their_host_stay_listed_and_the_others_can_return(engine: Engine) -> None:
+    engine.run(CreateCustomer(name="acme", email="a@example.org"))
+    mail, _ = run_vm(engine, "mail"), run_vm(engine, "web", project="acme")
+    replicate(engine, mail)
+    lose(engine)
+    report_copy(engine, mail, SECOND, connection="connecting")
+    engine.run(PromoteReplica(vm=mail))
+    report_vm(engine, mail)
+    assert "failback" not in [task.kind for task in incident_of(engine).remaining]
+    lose(engine, away=False)
+    run_vm(engine, "later")
+    incident = incident_of(engine)
+    assert steps_of(incident) == {"mail": ("restarted", ""), "web": ("returned", "")}
+    assert incident.says.endswith("1 VM has restarted elsewhere, 1 VM is back on its host")
+    assert [customer.name for customer in incident.customers] == ["acme"]
+    assert [(task.kind, task.node, task.names) for task in incident.remaining] == [("failback", "first", ["mail"])]
+    assert [each.command for each in incident.commands] == ["girginosvm ha failback first"]
+    engine.run(FailBack(node=FIRST))
+    assert incident_of(engine).remaining == []

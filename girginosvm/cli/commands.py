@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
-from typing import Any, Final, Literal, Required, TypedDict
+from typing import Any, Final, Literal, NamedTuple, Required, TypedDict
 from urllib.parse import quote
 
 from girginosvm.cli.command_table import LIST_PATHS
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import aliases
+from girginosvm.core.texts.command_names import ANY_OPTION, ONLY_FORMS, shown, shown_name
 
 
 class CommandField(TypedDict, total=False):
@@ -216,6 +217,7 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
 )
 # Commands that begin a run on the hosts. They show its plan, ask on a terminal, and follow it.
 HOST_RUNS: Final = ("node upgrade", "node reboot", "node poweroff", "node interface set", "node interface delete")
+_MAX_NAME_WORDS: Final = 4
 # Commands with options of their own, which the package ``daemon`` carries out.
 DAEMONS: Final = (
     ("agent", "Run the girginosvm service of this node"),
@@ -302,33 +304,94 @@ def with_cluster_selftest(words: list[str]) -> list[str]:
     return ["cluster", "selftest", "run", *(word for word in words[1:] if word != "--cluster")]
 
 
-def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[CliCommand | None, int]:
-    """Return the command that the words begin with, by its name or an alias, and the number of words in that name."""
+class Family(NamedTuple):
+    """A listed command: the command that runs without a selector, if there is one, and the forms."""
+
+    name: str
+    base: CliCommand | None
+    forms: list[CliCommand]
+
+    def chosen_forms(self, words: Sequence[str]) -> list[CliCommand]:
+        """Return the forms that the options among these arguments select."""
+        flags = {word.partition("=")[0] for word in words[: words.index("--") if "--" in words else None]}
+        return [form for form in self.forms if not flags.isdisjoint(self.selectors(form))]
+
+    def selectors(self, form: CliCommand) -> list[str]:
+        """Return the options that select a form."""
+        if (selector := shown(form["name"]).selector) != ANY_OPTION:
+            return [selector]
+        of_base = {field["flag"] for field in self.base["fields"]} if self.base else set()
+        fields = [field for field in form["fields"] if field["flag"] not in of_base]
+        negated = [f"--no-{field['flag']}" for field in fields if field["type"] == "bool"]
+        return [*(f"--{field['flag']}" for field in fields), *negated]
+
+
+def families(commands: Sequence[CliCommand]) -> dict[str, Family]:
+    """Return the listed commands by their names."""
+    bases: dict[str, CliCommand] = {}
+    forms: dict[str, list[CliCommand]] = {}
+    for command in commands:
+        listed, selector, _ = shown(command["name"])
+        members = forms.setdefault(listed, [])
+        if selector:
+            members.append(command)
+        else:
+            bases[listed] = command
+    return {name: Family(name, bases.get(name), members) for name, members in forms.items()}
+
+
+def match_family(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[Family | None, int]:
+    """Return the listed command that the words begin with, by any of its names, and the number of words in that name.
+
+    The released name of a form gives a family that consists of this form alone.
+    """
     by_name = {str(command["name"]): command for command in commands}
-    best: tuple[CliCommand | None, int] = (None, 0)
-    for released, command in by_name.items():
-        for name in (released.split(), aliases.uniform_name(released).split()):
-            if list(words[: len(name)]) == name and len(name) > best[1]:
-                best = (command, len(name))
-    if best[0] is None and words:
-        alias, length = aliases.match_alias(by_name, words)
-        best = (by_name.get(alias), length)
-    if best[0] and best[0]["name"] == "net pool add" and any(word.partition("=")[0] == "--file" for word in words):
-        return by_name["net pool import"], best[1]
+    listed = families(commands)
+
+    def family_of(released: str) -> Family:
+        name, selector, _ = shown(released)
+        return Family(released, by_name[released], []) if selector else listed[name]
+
     if list(words[:2]) == ["ha", "drill"] and any(word.partition("=")[0] in ("--node", "--domain") for word in words):
-        return by_name["ha what-if"], 2
-    if best[0] and best[0]["name"] == "storage disk list" and "--physical" in words:
-        return by_name["storage disk list --physical"], best[1]
-    if best[0] and "--all" in words:
-        return by_name.get(f"{best[0]['name']} --all", best[0]), best[1]
-    return best
+        return family_of("ha what-if"), 2
+    found: tuple[Family | None, int] = (None, 0)
+    for length in range(1, min(len(words), _MAX_NAME_WORDS) + 1):
+        name = " ".join(words[:length])
+        if name in listed or (name in by_name and " --" not in name):
+            found = (listed.get(name) or family_of(name), length)
+    family, length = found
+    has_spare_word = len(words) > length and not words[length].startswith("-")
+    if family is None or (has_spare_word and family.base and not family.base["positionals"]):
+        alias, alias_length = aliases.match_alias(by_name, words)
+        if alias_length > length:
+            return family_of(alias), alias_length
+    return found
+
+
+def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[CliCommand | None, int]:
+    """Return the command or the first form that a command line selects, and the number of words in its name."""
+    family, length = match_family(commands, words)
+    command = next(iter(family.chosen_forms(words[length:])), family.base) if family else None
+    return command, length if command else 0
 
 
 def subcommands(commands: Sequence[CliCommand], words: Sequence[str]) -> list[CliCommand]:
-    """Return the commands whose names begin with these words. The first word may be an alias."""
-    groups = {str(command["name"]).split()[0] for command in commands}
-    starts = [list(words), [*(aliases.main_group(groups, word) for word in words[:1]), *words[1:]]]
-    return [command for command in commands if str(command["name"]).split()[: len(words)] in starts]
+    """Return the commands whose shown names begin with these words, or else those whose released names do.
+
+    The first word may be an alias.
+    """
+    for name_of in (shown_name, str):
+        names = [name_of(command["name"]).split() for command in commands]
+        groups = {name[0] for name in names}
+        starts = [list(words), [*(aliases.main_group(groups, word) for word in words[:1]), *words[1:]]]
+        if found := [command for command, name in zip(commands, names, strict=True) if name[: len(words)] in starts]:
+            return found
+    return []
+
+
+def summary_of(family: Family) -> str:
+    """Return the summary of a listed command."""
+    return family.base["summary"] if family.base else ONLY_FORMS[family.name]
 
 
 def translate_error(command: CliCommand, error: CliError, commands: Sequence[CliCommand], prog: str) -> CliError:
@@ -346,22 +409,22 @@ def translate_error(command: CliCommand, error: CliError, commands: Sequence[Cli
         ]
         error.detail, error.field_errors = "; ".join(details), ()
         if has_no_hint:
-            error.hint = f"{prog} {command['name']} --help"
+            error.hint = f"{prog} {shown_name(command['name'])} --help"
     elif error.code == "agent-unreachable" and command["name"] == "quorum":
         error.hint = (
             "To check both services: systemctl status girginosvm girginosvm-raft; "
             "to list the VMs: virsh -c qemu:///system list --all"
         )
     elif error.code == "request-invalid" and error.field_errors and has_no_hint:
-        error.hint = f"{prog} {command['name']} --help"
+        error.hint = f"{prog} {shown_name(command['name'])} --help"
     elif error.code == "member-missing" and has_no_hint:
         error.hint = f"to list the nodes: {prog} quorum"
         if command["name"] == "node upgrade":  # a wrong command, such as `stop`, is taken for a node
-            error.hint = f"name a node, --all, or one of status, output, pause, resume and cancel; {error.hint}"
+            error.hint = f"name a node, or use --all; for a run that has begun: {prog} node run; {error.hint}"
     elif error.family == "Missing":
         resources = [field["ref"] for field in fields.values() if field and field.get("ref")]
         lists = [candidate["name"] for resource in resources for candidate in commands if _lists(candidate, resource)]
-        error.hint = f"{prog} {lists[0]}" if lists else error.hint
+        error.hint = f"{prog} {shown_name(lists[0])}" if lists else error.hint
     return error
 
 

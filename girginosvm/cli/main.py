@@ -71,23 +71,50 @@ class CommandLine:
         words = commands.with_cluster_selftest(words)
         if words[:1] == ["help"]:
             words = [*words[1:], "--help"]
-        elif words[-1:] == ["help"] and commands.match_command(self._commands, words)[0] is None:
+        elif words[-1:] == ["help"] and commands.match_family(self._commands, words)[0] is None:
             words[-1] = "--help"
         wants_help = any(word in ("-h", "--help") for word in words)
-        command, name_length = commands.match_command(self._commands, words)
-        if command is None:
+        family, name_length = commands.match_family(self._commands, words)
+        if family is None:
             return self._print_overview(_words_of_name(words), wants_help)
-        formatter = _help_formatter(colors=wants_help and self._console.stdout_is_tty)
         try:
-            invocation = arguments.parse(
-                command,
-                [*global_options, *words[name_length:]],
-                self._console.prog,
-                formatter,
-                uniform=self._console.stdout_is_tty,
-            )
-        except SystemExit as end:  # argparse has printed the help
+            invocations = self._parse(family, [*global_options, *words[name_length:]], wants_help)
+        except SystemExit as end:  # the help has been printed
             return int(end.code or 0)
+        for n, invocation in enumerate(invocations):
+            try:
+                exit_code = self._run_command(invocation, global_options, words[name_length - 1])
+            except CliError as error:
+                error.detail += "; the changes before this one were made" if n else ""
+                raise
+            if exit_code:
+                return exit_code
+        return 0
+
+    def _parse(self, family: commands.Family, words: list[str], wants_help: bool) -> list[Invocation]:
+        """Return the commands of a line, which are several if it has several forms. Nothing is sent yet."""
+        prog, formatter = self._console.prog, _help_formatter(colors=wants_help and self._console.stdout_is_tty)
+        chosen = family.chosen_forms(words)
+        if family.base and not chosen and not (wants_help and family.forms):
+            return [arguments.parse(family.base, words, prog, formatter)]
+        from girginosvm.cli.parsing import forms  # most command lines have no form
+
+        if chosen:
+            parts = forms.split_line(family, words, prog)
+            invocations = [arguments.parse(command, own, prog, formatter) for command, own in parts]
+            if len(invocations) > 1:
+                forms.derive_keys(invocations)
+            return invocations
+        if family.base:
+            return [arguments.parse(family.base, words, prog, formatter, forms=forms.describe(family, prog))]
+        if not wants_help:
+            selectors = ", ".join(flag for form in family.forms for flag in family.selectors(form))
+            raise usage_error(f"{family.name} needs one of these options: {selectors}", f"{prog} {family.name} --help")
+        self._console.stdout.write(f"{commands.summary_of(family)}.\n\n{forms.describe(family, prog)}\n")
+        raise SystemExit(0)
+
+    def _run_command(self, invocation: Invocation, global_options: list[str], verb: str) -> int:
+        command = invocation.command
         invocation.options._environment = self._environment
         for warning in (*getattr(invocation.options, "_warnings", ()), *arguments.rule_warnings(invocation)):
             self._console.print_message(f"{self._console.prog}: {warning}")
@@ -101,7 +128,7 @@ class CommandLine:
                 from girginosvm.cli.own_commands import OwnCommands
 
                 self._console.advise = OwnCommands(client, command["name"]).advise
-            if command["name"] in aliases.CREATE_OR_CHANGE.values() and words[name_length - 1] != "set":
+            if command["name"] in aliases.CREATE_OR_CHANGE.values() and verb != "set":
                 remote.require_new_name(invocation, client, self._console)
             exit_code = dispatch.run(invocation, client, self._console)
             self._console.print_paragraphs(outdated_notes(invocation, client))
@@ -123,8 +150,8 @@ class CommandLine:
         if words == ["all"] and wants_help:
             overview.print_all(self._commands, self._console)
             return 0
-        if subcommands := commands.subcommands(self._commands, words):
-            overview.print_subcommands(subcommands, self._console)
+        if commands.subcommands(self._commands, words):
+            overview.print_subcommands(self._commands, words, self._console)
             return 0 if wants_help else 2
         from girginosvm.cli.parsing import suggestions  # for mistakes only
 

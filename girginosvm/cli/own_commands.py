@@ -8,7 +8,6 @@ from functools import cached_property
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import LOCAL_COMMANDS
 from girginosvm.cli.errors import CliError
-from girginosvm.cli.parsing.aliases import uniform_name
 from girginosvm.core.texts.advice import COMMAND, ClosedOptions, advice_for
 
 # The other local commands work on the files of a node.
@@ -39,4 +38,4 @@ class OwnCommands:
         local: dict[str, list[str] | None] = {
             each["name"]: [] if each["name"] in _FOR_EVERYBODY else None for each in LOCAL_COMMANDS
         }
-        return closed and local | closed | {uniform_name(name): options for name, options in closed.items()}
+        return closed and local | closed

@@ -15,6 +15,7 @@ from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wa
 from girginosvm.cli.errors import STILL_RUNNING, CliError, usage_error
 from girginosvm.cli.parsing import backup_names
 from girginosvm.cli.running.steps import find_step
+from girginosvm.core.texts.command_names import shown_name
 
 _PAGE_SIZE: Final = 500
 _MAX_PAGE_SIZE: Final = 1000
@@ -128,7 +129,7 @@ def require_new_name(invocation: Invocation, client: Client, console: Console) -
             return
         raise
     if existing["name"] == name:  # otherwise the name is the beginning of another object's ID
-        hint = f"to change it: {console.prog} {invocation.command['name']} {name}"
+        hint = f"to change it: {console.prog} {shown_name(invocation.command['name'])} {name}"
         raise CliError("Conflict", "", f"the name {name} is taken, so nothing was created", hint=hint)
 
 

@@ -15,6 +15,7 @@ from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError
+from girginosvm.core.texts.command_names import shown_name
 
 _PREVIEW_COLUMNS = ("name", "project", "action", "backup_at", "backup", "disks", "problem")
 _RESULTS_INTERVAL_S = 2.0
@@ -194,7 +195,7 @@ def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any
 
 def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> None:
     if not confirmation.can_ask(console):
-        detail = f"{invocation.command['name']} needs confirmation, but stdin is not a terminal"
+        detail = f"{shown_name(invocation.command['name'])} needs confirmation, but stdin is not a terminal"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
     confirmed = None
     while (preview := _preview_all(invocation, client)) != confirmed:  # a scan may end while the question is open

@@ -16,6 +16,7 @@ from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError, usage_error
 from girginosvm.core.parsing.conditions import Condition, parse_condition
+from girginosvm.core.texts.command_names import shown_name
 
 _BOOLEANS: Final = ("true", "false", "yes", "no", "1", "0")
 _CHOICES: Final = {
@@ -51,7 +52,7 @@ def select_vms(invocation: Invocation, client: Client, console: Console) -> list
     is_confirmed = getattr(options, "_yes", False) or invocation.values.get("confirm")
     if command.get("destructive") and not (is_confirmed or options._dry_run or confirmation.can_ask(console)):
         selected = f"{len(names)} VMs" if len(names) > 1 else "1 VM"
-        detail = f"{command['name']} needs confirmation for {selected}, but there is no terminal to ask on"
+        detail = f"{shown_name(command['name'])} needs confirmation for {selected}, but there is no terminal to ask on"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
     return Invocation(command, invocation.values | {"vm": names[0]}, options, names).for_each_name()
 

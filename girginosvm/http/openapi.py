@@ -12,6 +12,7 @@ import msgspec
 from girginosvm.core.action import AgentRequest, Command, Query, Request, StreamedQuery, StreamingRequest
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.registry import Registry
+from girginosvm.core.texts.command_names import shown
 from girginosvm.core.texts.messages import Message
 from girginosvm.http.decode import ReadOptions, read_option_names
 
@@ -135,7 +136,19 @@ def form_schemas(registry: Registry) -> dict[str, Any]:
             "refs": {name: metadata["ref"] for name, metadata in field_metadata(kind).items() if metadata.get("ref")},
             "schema": {**schema["$defs"][kind.action.name], "$defs": schema["$defs"]},
         }
+        _use_shown_name(forms[kind.action.name])
     return forms
+
+
+def _use_shown_name(form: dict[str, Any]) -> None:
+    """Give a form the name under which its command is shown, and the option that selects the command."""
+    command = shown(form["cli"])
+    form["cli"] = command.listed if command.option else command.name
+    for name, field in form["schema"].get("properties", {}).items() if command.option else ():
+        key = "x-file" if "x-file" in field else "x-flag"
+        if field.get(key, name.replace("_", "-")) == command.option:
+            field[key] = command.selector[2:]
+            form["positionals"] = [other for other in form["positionals"] if other != name]
 
 
 def _with_public_names(schema: Any, names: Mapping[str, str]) -> Any:

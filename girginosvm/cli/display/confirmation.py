@@ -14,6 +14,7 @@ from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.running.steps import Step, find_step
+from girginosvm.core.texts.command_names import shown_name
 
 # A reason for refusal, followed by its error code.
 _REFUSAL: Final = re.compile(r"(?P<detail>.*) \((?P<code>[a-z0-9-]+)\)", re.DOTALL)
@@ -37,7 +38,7 @@ def confirm(invocations: Sequence[Invocation], client: Client, console: Console)
         if can_ask(console):
             refused = _ask(invocations, client, console)
         elif first.command.get("preview_path"):
-            detail = f"{first.command['name']} needs confirmation, but stdin is not a terminal"
+            detail = f"{shown_name(first.command['name'])} needs confirmation, but stdin is not a terminal"
             hint = "use --yes to confirm, or --dry-run to see the effect"
             raise CliError("Unsafe", "confirm-missing", detail, hint=hint)
     if any(field["name"] == "confirm" for field in first.command["fields"]):
@@ -160,7 +161,7 @@ def _fetch_preview(invocation: Invocation, client: Client) -> Any:
 def _command_line(invocation: Invocation, prog: str, names: Sequence[str] = ()) -> str:
     """Return the command line with the arguments that say what it affects."""
     command, values = invocation.command, invocation.values
-    words = [prog, str(command["name"]), *(names or map(str, invocation.positional_values.values()))]
+    words = [prog, shown_name(command["name"]), *(names or map(str, invocation.positional_values.values()))]
     options = [field for field in command["fields"] if field["name"] not in command["positionals"]]
     options = [field for field in options if field["name"] in values]
     words += [f"--{field['flag']}" for field in options if values[field["name"]] is True]

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from girginosvm.cli.commands import DAEMONS, CliCommand, CommandField
+from girginosvm.cli.commands import DAEMONS, CliCommand, CommandField, Family, summary_of
 from girginosvm.cli.help import topics
 from girginosvm.cli.parsing import aliases, command_parser, option_names
 
@@ -24,7 +24,7 @@ def reference(commands: Sequence[CliCommand]) -> str:
     grouped = topics.by_topic(commands)
     contents = [
         f"| [{topic}](#{topic.lower().replace(' ', '-')}) | "
-        + ", ".join(f"`{word}`" for word in dict.fromkeys(command["name"].split()[0] for command in members))
+        + ", ".join(f"`{word}`" for word in dict.fromkeys(family.name.split()[0] for family in members))
         + " |"
         for topic, members in grouped.items()
     ]
@@ -34,17 +34,24 @@ def reference(commands: Sequence[CliCommand]) -> str:
     blocks += ["A command that changes something names those of the following ones that it accepts."]
     blocks += [_table(vm_delete["request options"])]
     for topic, members in grouped.items():
-        blocks += [f"## {topic}", *(block for command in members for block in _describe(command))]
+        blocks += [f"## {topic}", *(block for family in members for block in _describe_family(family))]
     services = [f"| `{name}` | {summary}. |" for name, summary in DAEMONS]
     blocks += ["## Services", "These commands list their options with `--help`."]
     blocks += ["\n".join(["| command | purpose |", "| --- | --- |", *services])]
     return "\n\n".join(blocks) + "\n"
 
 
+def _describe_family(family: Family) -> Iterator[str]:
+    yield f"### {family.name}"
+    yield from _describe(family.base) if family.base else [f"{summary_of(family)}."]
+    for form in family.forms:
+        yield f"#### {family.name} {family.selectors(form)[0]}"
+        yield from _describe(form)
+
+
 def _describe(command: CliCommand) -> Iterator[str]:
-    name, groups = aliases.uniform_name(command["name"]), _option_groups(command)
-    yield f"### {name}"
-    yield f"```text\n{' '.join(['girginosvm', name, *command_parser.required_arguments(command), '[OPTIONS]'])}\n```"
+    groups = _option_groups(command)
+    yield f"```text\ngirginosvm {command_parser.usage_of(command)} [OPTIONS]\n```"
     yield _escape(f"{command['summary']}. {command['doc']}".strip())
     if own := [*groups["arguments"], *groups["options"]]:
         yield _table(own, command["fields"])

@@ -1,7 +1,7 @@
 """The names of commands. All of them work, and keep working.
 
-The table of commands has the names under which they were released. Terminals and the reference show the uniform name,
-whose verb is `create`, `set`, `delete`, `list` or `show`. Further aliases are known from other tools.
+The table of commands has the names under which they were released, and `core.texts.command_names` has the names
+under which they are shown. The further aliases in this module are known from other tools, or were shown earlier.
 """
 
 from __future__ import annotations
@@ -9,21 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-_UNIFORM_VERBS: Final = {"add": "create", "rm": "delete", "remove": "delete", "revoke": "delete", "get": "show"}
-# Uniform names that do not follow from the verb.
-_UNIFORM_NAMES: Final = {
-    "alert silence": "alert silence create",
-    "alert silence end": "alert silence delete",
-    "net pool add": "net create",
-    "net pool import": "net import",
-    "net pool rm": "net delete",
-    "net pool set": "net set",
-    # These create nothing: the key and the host exist already.
-    "backup key add": "backup key add",
-    "witness add": "witness add",
-    # The opposite of `access grant`.
-    "access revoke": "access revoke",
-}
+from girginosvm.core.texts.command_names import shown
+
 # Commands that create an object or change it. Called with `create`, they refuse to change one.
 CREATE_OR_CHANGE: Final = {"fw group create": "fw group set", "backup policy create": "backup policy set"}
 # Names of whole commands.
@@ -36,9 +23,14 @@ _COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     "vm migrate": ("vm move",),
     "node network": ("node interfaces", "node interface list"),
     "node maintenance on": ("node evacuate",),
+    "alert silence": ("alert silence create",),
+    "alert silence end": ("alert silence delete",),
+    "net pool import": ("net import",),
+    "net pool set": ("net set",),
     "net pool add": ("net add", "net create"),
     "net pool rm": ("net rm", "net delete"),
-    "membership status": ("status",),
+    "ha prepare": ("vm protect",),
+    "ha unprepare": ("vm unprotect",),
     "membership token create": ("cluster add-token",),
     "membership remove": ("node remove", "node rm", "node delete"),
 }
@@ -48,6 +40,7 @@ _GROUPS: Final[dict[str, tuple[str, ...]]] = {"net": ("network",), "membership":
 _VERBS: Final[dict[str, tuple[str, ...]]] = {
     "list": ("ls",),
     "show": ("info", "get"),
+    "get": ("show",),
     "delete": ("rm", "remove"),
     "rm": ("delete", "remove"),
     "remove": ("rm", "delete"),
@@ -57,16 +50,10 @@ _VERBS: Final[dict[str, tuple[str, ...]]] = {
 }
 
 
-def uniform_name(command: str) -> str:
-    """Return the name of a command with the verb that all groups use."""
-    start, _, verb = command.rpartition(" ")
-    return _UNIFORM_NAMES.get(command) or (f"{start} {_UNIFORM_VERBS.get(verb, verb)}" if start else command)
-
-
 def other_names(command: str) -> list[str]:
-    """Return the names of a command beside its uniform one."""
+    """Return the names of a command beside the shown one."""
     names = [command, *aliases_of(command), *(name for name, target in CREATE_OR_CHANGE.items() if target == command)]
-    return [name for name in dict.fromkeys(names) if name != uniform_name(command)]
+    return [name for name in dict.fromkeys(names) if name != shown(command).name]
 
 
 def aliases_of(command: str) -> list[str]:
@@ -83,7 +70,7 @@ def match_alias(commands: Iterable[str], words: Sequence[str]) -> tuple[str, int
     """Return the command with the longest alias that the words begin with, and the number of words in that alias."""
     by_alias = all_aliases(commands)
     first_words = {name.split()[0] for name in by_alias}
-    words = [*(_singular(word, first_words) for word in words[:1]), *words[1:3]]
+    words = [*(_singular(word, first_words) for word in words[:1]), *words[1:4]]
     for count in range(len(words), 0, -1):
         if command := by_alias.get(" ".join(words[:count]), ""):
             return command, count
@@ -94,7 +81,8 @@ def all_aliases(commands: Iterable[str]) -> dict[str, str]:
     """Return the command for each name, with the commands themselves: aliases of words can be combined."""
     by_alias: dict[str, str] = {}
     for command in commands:
-        for name in (uniform_name(command), *other_names(command)):
+        listed = shown(command)
+        for name in (command if listed.selector else listed.listed, *other_names(command)):
             for alias in (name, *aliases_of(name)):
                 by_alias.setdefault(alias, command)
     return by_alias
@@ -103,7 +91,7 @@ def all_aliases(commands: Iterable[str]) -> dict[str, str]:
 def main_group(groups: Iterable[str], word: str) -> str:
     """Return the first word of commands that ``word`` is another name of, or the word itself."""
     by_alias = {group: group for group in groups}
-    by_alias |= {alias: group for group, aliases in _GROUPS.items() for alias in aliases}
+    by_alias = {alias: group for group, aliases in _GROUPS.items() for alias in aliases} | by_alias
     word = _singular(word, set(by_alias))
     return by_alias.get(word, word)
 

@@ -16,30 +16,26 @@ from girginosvm.cli.parsing.command_parser import (
     accepts_several,
     build_parser,
     may_be_empty,
-    required_arguments,
+    usage_of,
 )
 from girginosvm.cli.parsing.field_values import converter, is_secret
 from girginosvm.core.parsing.options import empty_message
 
 
 def parse(
-    command: CliCommand, words: list[str], prog: str, formatter: type[argparse.HelpFormatter], *, uniform: bool = False
+    command: CliCommand, words: list[str], prog: str, formatter: type[argparse.HelpFormatter], *, forms: str = ""
 ) -> Invocation:
     """Parse the arguments of a command. Only fields that were given have a value.
 
     Positional arguments may stand anywhere, and also be given as options: ``--name web01``.
-    Raises CliError (exit code 2) for wrong arguments, and SystemExit after printing the help. With ``uniform``,
-    both call the command by its uniform name.
+    Raises CliError (exit code 2) for wrong arguments, and SystemExit after printing the help. ``forms`` is
+    the part of the help that lists the forms of the command.
     """
     if any(word in ("-h", "--help") for word in words):
-        build_parser(command, prog, formatter, uniform=uniform).print_help()
+        build_parser(command, prog, formatter, forms=forms).print_help()
         raise SystemExit(0)
-    parser = build_parser(command, prog, formatter, only_options=True, uniform=uniform)
+    parser = build_parser(command, prog, formatter, only_options=True)
     words, after_dashes = _split_at_double_dash(words)
-    # An option that is a part of the command's name may stand anywhere, too.
-    words = [word for word in words if not (word.startswith("--") and word in command["name"].split())]
-    if command["name"] == "storage pool add":
-        words = _with_meaning_of_key(words)
     options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
     unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
     values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}
@@ -151,7 +147,7 @@ def _check_required(command: CliCommand, values: dict[str, Any], options: argpar
         missing.append("--file")
     if missing:
         detail = f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing"
-        raise usage_error(detail, f"{prog} {' '.join(required_arguments(command))}")
+        raise usage_error(detail, f"{prog.partition(' ')[0]} {usage_of(command)}")
 
 
 def _read_secret(field: CommandField, values: dict[str, Any], options: argparse.Namespace) -> None:

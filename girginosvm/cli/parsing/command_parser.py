@@ -15,6 +15,7 @@ from girginosvm.cli.parsing import aliases, option_names
 from girginosvm.cli.parsing.field_values import converter, is_secret, parse_seconds
 from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreLast, StoreOnce, StoreOnceNotEmpty
 from girginosvm.core.parsing.text import fold_case
+from girginosvm.core.texts.command_names import ANY_OPTION, shown, shown_name
 
 # A value has to be a whole number of the unit.
 _UNIT_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T", "MiB/s": "100MiB/s, 1G", "seconds": "5m, 1h"}
@@ -29,8 +30,10 @@ _MAY_BE_EMPTY: Final = frozenset(
 # An empty value lets the cluster choose the place of something new, or keeps the present one.
 _MAY_BE_CHOSEN: Final = frozenset(
     {("vm create", "node"), ("ha prepare", "node"), ("vm disk add", "pool"), ("vm migrate", "pool")}
-    | {("vm create", "mac"), ("vm nic add", "mac"), ("vm create", "location")}
+    | {("vm create", "mac"), ("vm nic add", "mac"), ("vm create", "location"), ("ha what-if", "node")}
 )
+# Fields whose options work, but are not in the help: placement rules do their job.
+HIDDEN_FIELDS: Final = ("anti_affinity", "anti_affinity_soft")
 # Required options whose empty value removes the setting.
 REMOVED_IF_EMPTY: Final = frozenset({("node domain", "domain"), ("node tags", "tag"), ("cpu-model ignore", "feature")})
 
@@ -79,9 +82,9 @@ def may_be_empty(command: CliCommand, field: CommandField) -> bool:
     In a script that is mostly an unset variable, and the server takes it for the default, such as all VMs.
     So a change accepts it only where it removes a value (`vm set --iso ""`) or is harmless.
     """
-    if field["name"] in command["positionals"]:
-        return not field.get("required") and not field.get("ref")
     option = (command["name"], field["flag"])
+    if field["name"] in command["positionals"]:
+        return option in _MAY_BE_CHOSEN or (not field.get("required") and not field.get("ref"))
     is_harmless = field["name"] in _MAY_BE_EMPTY or option in _MAY_BE_CHOSEN or option in REMOVED_IF_EMPTY
     return command.get("method") == "GET" or bool(field.get("optional")) or is_harmless
 
@@ -132,19 +135,19 @@ def build_parser(
     formatter: type[argparse.HelpFormatter],
     *,
     only_options: bool = False,
-    uniform: bool = False,
+    forms: str = "",
 ) -> argparse.ArgumentParser:
     """Return the argument parser of one command, for its help.
 
     With ``only_options``, the positional arguments are options as well, and nothing is required: `parse` needs that.
-    With ``uniform``, the help calls the command by its uniform name.
+    ``forms`` is the part of the help that lists the forms of the command.
     """
-    examples = "\n".join(f"  {line}" for line in (uniform_examples(command) if uniform else command["examples"]))
+    examples = "\n".join(f"  {line}" for line in uniform_examples(command))
     parser = _Parser(
-        prog=f"{prog} {aliases.uniform_name(command['name']) if uniform else command['name']}",
-        usage=f"%(prog)s {' '.join([*required_arguments(command), '[OPTIONS]'])}",
-        description="" if only_options else _description(command, uniform=uniform),
-        epilog=f"Examples:\n{examples}" if examples else None,
+        prog=f"{prog} {shown_name(command['name'])}",
+        usage=f"{prog} {usage_of(command)} [OPTIONS]",
+        description="" if only_options else _description(command),
+        epilog="\n\n".join(filter(None, [examples and f"Examples:\n{examples}", forms])) or None,
         formatter_class=formatter,
         add_help=False,
         allow_abbrev=False,
@@ -167,7 +170,18 @@ def build_parser(
     if command["kind"] == "command":
         _add_request_options(parser.add_argument_group("request options"), command)
     _add_global_options(parser, command)
+    _add_selector(parser, command)
     return parser
+
+
+def _add_selector(parser: argparse.ArgumentParser, command: CliCommand) -> None:
+    """Add the option that selects a form. If it takes the value of a released option, the help shows it instead."""
+    _, selector, option = shown(command["name"])
+    if action := parser._option_string_actions.get(f"--{option}") if option else None:
+        parser._option_string_actions[selector] = action
+        action.option_strings = list(dict.fromkeys([selector, *action.option_strings]))
+    elif selector not in ("", ANY_OPTION) and not option:
+        parser.add_argument(selector, dest="_form", action="store_true", help=argparse.SUPPRESS)
 
 
 def _add_local_options(option_group: argparse._ArgumentGroup, command: CliCommand) -> None:
@@ -186,7 +200,7 @@ def _add_local_options(option_group: argparse._ArgumentGroup, command: CliComman
     if command["name"] == "vm import":
         dry_run_help = "read the source and show the VM, without creating it"
         option_group.add_argument("--dry-run", dest="_dry_run", action="store_true", help=dry_run_help)
-    if command["name"] in HOST_RUNS:
+    if command["name"] in (*HOST_RUNS, "vm suspend"):
         option_group.add_argument("--yes", dest="_yes", action="store_true", help="do not ask on a terminal")
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
@@ -200,18 +214,31 @@ def _add_local_options(option_group: argparse._ArgumentGroup, command: CliComman
 
 def uniform_examples(command: CliCommand) -> list[str]:
     """Return the examples of a command with its uniform name."""
-    released, uniform = (f" {name} " for name in (command["name"], aliases.uniform_name(command["name"])))
+    released, uniform = (f" {name} " for name in (command["name"], shown_name(command["name"])))
     return [f"{line} ".replace(released, uniform, 1).rstrip() for line in command["examples"]]
 
 
-def _description(command: CliCommand, *, uniform: bool) -> str:
+def _description(command: CliCommand) -> str:
     import shutil
     import textwrap  # for the help only
 
-    other_names = ", ".join((aliases.other_names if uniform else aliases.aliases_of)(command["name"]))
+    other_names = ", ".join(aliases.other_names(command["name"]))
     paragraphs = [f"{command['summary']}.", command["doc"], f"Other names: {other_names}" if other_names else ""]
     width = shutil.get_terminal_size().columns - 2
     return "\n\n".join(textwrap.fill(text, width, break_on_hyphens=False) for text in paragraphs if text)
+
+
+def usage_of(command: CliCommand) -> str:
+    """Return the shown name of a command with the arguments that it needs, and the selector of a form among them."""
+    listed, selector, option = shown(command["name"])
+    words = required_arguments(command)
+    if option:
+        value = _metavar(next(field for field in command["fields"] if field["flag"] == option))
+        words = [word for word in words if word != option.upper() and not word.startswith(f"--{option} ")]
+        selector = f"{selector} {value}"
+    count = sum(not word.startswith("--") for word in words)
+    selectors = [] if selector in ("", ANY_OPTION) else [selector]
+    return " ".join([listed, *words[:count], *selectors, *words[count:]])
 
 
 def required_arguments(command: CliCommand) -> list[str]:
@@ -321,6 +348,8 @@ def _add_option(
         settings["action"] = JoinWithCommas
     elif field["type"] != "bool" and may_be_empty(command, field):
         settings["action"] = StoreOnce
+    if field["name"] in HIDDEN_FIELDS:
+        settings["help"] = argparse.SUPPRESS
     other_flags = [f"--{flag}" for flag in option_names.other_flags(field)]
     if field.get("required") and not is_secret(field):
         if other_flags:  # one of its names is enough

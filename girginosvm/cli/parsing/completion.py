@@ -14,8 +14,10 @@ from girginosvm.cli.commands import (
     CliCommand,
     CommandField,
     can_confirm,
-    match_command,
+    families,
+    match_family,
     subcommands,
+    summary_of,
 )
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import FORMATS
@@ -23,6 +25,7 @@ from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import aliases, backup_names, host_names
 from girginosvm.cli.parsing.command_parser import (
     FORMAT_FLAGS,
+    HIDDEN_FIELDS,
     accepts_several,
     global_flags,
     secret_file_flags,
@@ -30,8 +33,10 @@ from girginosvm.cli.parsing.command_parser import (
     writes_file,
 )
 from girginosvm.cli.parsing.option_names import other_flags
+from girginosvm.core.texts.command_names import shown
 
 _COMMANDS: Final = (*COMMANDS, *LOCAL_COMMANDS)
+_LISTED: Final = families(_COMMANDS)
 _TIMEOUT_S: Final = 1.0
 _SCRIPTS: Final = {
     "bash": """_girginosvm() {
@@ -79,16 +84,18 @@ def candidates(words: Sequence[str], names: Callable[[str], list[str]]) -> list[
     """
     *previous, current = words or [""]
     plain = split_global_options(previous)[1]
-    command, name_length = match_command(_COMMANDS, plain)
-    if command is None:
-        completions = _next_words(plain, current)
-    elif current.startswith("-"):
-        completions = _flags(command)
-        for other in subcommands(_COMMANDS, str(command["name"]).split()):  # an option can be a part of a name
-            completions += [(word, str(other["summary"])) for word in str(other["name"]).split()[name_length:]]
+    family, name_length = match_family(_COMMANDS, plain)
+    if family is None:
+        return [(word, text) for word, text in _next_words(plain, current) if word.startswith(current)]
+    chosen = family.chosen_forms(plain[name_length:])
+    command = chosen[-1] if chosen else family.base or family.forms[0]
+    if current.startswith("-"):
+        completions = [flag for each in chosen or filter(None, [family.base]) for flag in _flags(each)]
+        completions += [(flag, form["summary"]) for form in family.forms for flag in family.selectors(form)]
+        completions = list(dict(completions).items())
     else:
         completions = _values(command, previous, plain[name_length:], names)
-        if len(plain) == name_length and len(subcommands(_COMMANDS, plain)) > 1:  # such as `doctor logs`
+        if len(plain) == name_length and len(families(subcommands(_COMMANDS, plain))) > 1:  # such as `doctor logs`
             completions += _next_words(plain, current)
     return [(word, text) for word, text in completions if word.startswith(current)]
 
@@ -96,9 +103,10 @@ def candidates(words: Sequence[str], names: Callable[[str], list[str]]) -> list[
 def _next_words(plain: list[str], current: str) -> list[tuple[str, str]]:
     """Return the words that continue the name of a command. Aliases are offered only if no name begins so."""
     completions: dict[str, str] = {} if plain else dict(DAEMONS)
-    for command in subcommands(_COMMANDS, plain):
-        if (words := aliases.uniform_name(command["name"]).split())[1 : len(plain)] == plain[1:]:
-            _add_next_word(completions, words, len(plain), str(command["summary"]))
+    start = [*(aliases.main_group([name.split()[0] for name in _LISTED], word) for word in plain[:1]), *plain[1:]]
+    for name, family in _LISTED.items():
+        if name.split()[: len(plain)] == start:
+            _add_next_word(completions, name.split(), len(plain), summary_of(family))
     for alias, target in aliases.CREATE_OR_CHANGE.items():
         if alias.split()[:-1] == plain:
             completions["create"] = f"like {target}, for a new one"
@@ -120,7 +128,7 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
     flags = [
         (f"--{field['flag']}", str(field["help"]))
         for field in command["fields"]
-        if field["name"] not in command["positionals"]
+        if field["name"] not in (*command["positionals"], *HIDDEN_FIELDS)
     ]
     flags += [(flag, "file with it") for field in command["fields"] for flag in secret_file_flags(field)]
     if command["kind"] == "stream" and command["method"] != "GET":
@@ -149,6 +157,8 @@ def _values(
 ) -> list[tuple[str, str]]:
     """Return the values of the option before the current word, or else of the next positional argument."""
     flags = {f"--{flag}": field for field in command["fields"] for flag in (field["flag"], *other_flags(field))}
+    if (form := shown(command["name"])).option:
+        flags[form.selector] = flags[f"--{form.option}"]
     by_name = {field["name"]: field for field in command["fields"]}
     field = flags.get(previous[-1]) if previous else None
     if previous[-3::2] == ["--network", "="]:  # bash makes three words of OLD=NEW

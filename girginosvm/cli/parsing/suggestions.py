@@ -11,6 +11,7 @@ from typing import Final
 from girginosvm.cli.commands import CliCommand
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import CliError, usage_error
+from girginosvm.core.texts.command_names import shown_name
 
 # What this release cannot do, how users of other platforms ask for it, and what is possible instead.
 _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
@@ -22,12 +23,12 @@ _COMMAND_ALIASES: Final = {
     **dict.fromkeys(("net set", "net edit", "net update", "net pool edit", "net pool update"), "net pool set"),
     **{f"vm {verb}": "vm set" for verb in ("edit", "modify", "update", "resize", "rename", "config set")},
     **{f"vm {verb}": "vm console" for verb in ("vnc", "spice", "exec")},
+    "vm billing unsuspend": "vm unsuspend",
     "vm ssh": "vm ssh-command",
     **dict.fromkeys(("top", "vm stat", "vm stats", "vm metrics", "vm monitor"), "vm top"),
     **dict.fromkeys(("snapshot", "snapshot create"), "vm snapshot create"),
     **dict.fromkeys(("vm rollback", "vm snapshot rollback", "vm snapshot restore"), "vm snapshot revert"),
     "snapshot list": "vm snapshot list",
-    **{f"vm backup {verb}": f"backup {verb}" for verb in ("undelete", "scan", "copy")},
     "vm backup deleted": "backup deleted list",
     "vm copy": "vm clone",
     "vm attach": "vm disk add",
@@ -123,7 +124,17 @@ def _has_subcommands(names: Sequence[str], words: Sequence[str]) -> bool:
 
 
 def suggest_command(names: Sequence[str], words: Sequence[str]) -> str:
-    """Return the command that the user probably meant, or an empty string.
+    """Return the shown name of the command that the user probably meant, or an empty string.
+
+    ``names`` are the released names. The user may have meant one of those, or a shown name.
+    """
+    shown = [name for name in map(shown_name, names) if " --" not in name]
+    suggestion = _suggest([*names, *shown], words)
+    return shown_name(suggestion) if suggestion in names else suggestion
+
+
+def _suggest(names: Sequence[str], words: Sequence[str]) -> str:
+    """Return the name that the user probably meant, or an empty string.
 
     Suggests only commands for the same resource: a wrong guess could do something else than the user wanted.
     """
@@ -146,7 +157,7 @@ def _suggest_for_verb(names: Sequence[str], words: Sequence[str]) -> str:
     """Return the command for `describe vm web01` or `start web01`, where the verb comes first."""
     if len(words) > 1 and _find_resource(names, words[1]):
         verb = "list" if words[0] == "get" and len(words) == 2 else words[0]
-        return suggest_command(names, [words[1], verb])
+        return _suggest(names, [words[1], verb])
     return _find_command([name for name in names if name.startswith("vm ")], words[:1])
 
 

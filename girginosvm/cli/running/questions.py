@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
 from girginosvm.core.parsing.units import GIB, format_size
@@ -24,6 +25,16 @@ _CONTENTS: Final = {
 def ask_only_to_replace(invocation: Invocation, client: Client, console: Console) -> bool:
     """Let a restore that only creates a VM run without a question."""
     invocation.options._yes |= not invocation.values.get("replace")
+    return True
+
+
+def ask_before_suspension(invocation: Invocation, client: Client, console: Console) -> bool:
+    """Ask on a terminal, because other platforms keep the memory of a guest that is suspended."""
+    if not invocation.options._yes and confirmation.can_ask(console):
+        names = ", ".join(each.values["vm"] for each in invocation.for_each_name())
+        vms = "all VMs that match the filter" if invocation.options._filter else names
+        console.print_message(f"This is for unpaid invoices. To keep the memory, use: {console.prog} vm pause")
+        confirmation.require_yes(f"Shut down {vms}, and refuse every start until the suspension ends?", console)
     return True
 
 

@@ -61,6 +61,7 @@ STEPS: Final[dict[str, Steps]] = {
     "ha status": {"prepare": "running.views:with_all_vms", "add_notes": "running.views:worst_outages"},
     "ha summary": {"complete": "running.views:plain_ha_summary"},
     "image rm": {"refuse": "running.questions:refuse_used_image", "question": "running.questions:delete_image"},
+    "membership status": {"add_notes": "running.views:incident_and_checklist"},
     **_each("net", "show test", _NETWORK),
     **_each("net pool", "add import", _NETWORK),
     **_each("node", "upgrade reboot poweroff", _HOST_RUN),
@@ -110,6 +111,7 @@ STEPS: Final[dict[str, Steps]] = {
     "vm recover": {"prepare": "recovery:prepare"},
     "vm show": {"complete": "running.views:with_safety"},
     "vm snapshot revert": {"refuse": "running.questions:refuse_foreign_snapshot"},
+    "vm suspend": {"prepare": "running.questions:ask_before_suspension"},
     "vm top": {"add_notes": "running.views:unreachable_nodes"},
 }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 from girginosvm.cli import local, table_additions
@@ -9,6 +10,7 @@ from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
+from girginosvm.cli.errors import CliError
 
 
 def screenshot(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
@@ -145,6 +147,21 @@ def evacuation(invocation: Invocation, client: Client, console: Console, answer:
 def manual_start(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
     """Say so below the checks of `doctor` if this node was started without systemd."""
     local.print_manual_start_note([check.get("next", "") for check in answer.get("checks", ())], invocation, console)
+
+
+def incident_and_checklist(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Tell a person of an incident and of the open lines of the checklist. Scripts get the released output."""
+    if not console.has_reader(invocation):
+        return
+    notes = []
+    with contextlib.suppress(CliError):  # an older node lacks the route, or the user's role does not allow it
+        if (incident := client.get("/v1/incident", {"limit": 1}).value)["state"] != "none":
+            notes.append(f"Incident: {incident['says'].rstrip('.')}. Details: {console.prog} status --incident")
+    with contextlib.suppress(CliError):
+        lines = client.get("/v1/checklist").value["checklist"]
+        if names := ", ".join(line["name"] for line in lines if line["state"] in ("open", "unknown")):
+            notes.append(f"Open in the checklist: {names}. Details: {console.prog} status --checklist")
+    console.print_paragraphs(notes)
 
 
 def _print_notes(console: Console, *texts: str) -> None:

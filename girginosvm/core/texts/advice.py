@@ -9,7 +9,9 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-# For each command of the command line: the options that a user may not give, or None if the user may not run it.
+from girginosvm.core.texts.command_names import ANY_OPTION, shown
+
+# For the released name of each command: the options that a user may not give, or None if the user may not run it.
 ClosedOptions = Mapping[str, Collection[str] | None]
 
 ASK: Final = "ask an administrator"
@@ -26,6 +28,8 @@ def advice_for(text: str, closed: ClosedOptions, command: str = "") -> str:
 
     ``command`` is the one that the text answers: options outside a command are meant for it.
     """
+    forms = {name: shown(name) for name in closed}
+    closed = {**closed, **{form.name: closed[name] for name, form in forms.items() if form.selector != ANY_OPTION}}
     parts, result = _CLAUSE_END.split(text), []
     for clause, end in zip(parts[::2], [*parts[1::2], ""], strict=True):
         start = _first_closed(clause, closed, command)

@@ -12,6 +12,7 @@ from girginosvm.core import access
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Query, Request
 from girginosvm.core.errors import Forbidden, Invalid, field_error
+from girginosvm.core.texts.command_names import shown_name
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.project_rights.values import closed_field, require_open_values
 from girginosvm.features.access.customer.records import find_project, resolve_project
@@ -85,7 +86,7 @@ def _closed_action(kind: type[Request]) -> Forbidden:
     action = kind.action
     detail = phrase(
         "{what} needs a role in the whole cluster; a role in a project is not enough",
-        what=action.cli or f"{action.method} {action.path}",
+        what=shown_name(action.cli) or f"{action.method} {action.path}",
     )
     return Forbidden("permission-missing", detail, hint=phrase("ask an administrator"))
 

@@ -77,12 +77,12 @@ def _reserve_warnings(reader: Reader) -> list[Message]:
     permission="ha.read",
     summary="Show what would happen if a node or a failure domain failed now",
     response=OutageDrill,
-    examples=("girginosvm ha drill --node node1", "girginosvm ha drill --domain rack1"),
+    positionals=("node",),
+    examples=("girginosvm ha what-if node1", "girginosvm ha what-if --domain rack1"),
 )
 class DrillOutage(Query, frozen=True, kw_only=True):
     """Changes nothing. It says whether the quorum holds, and for each VM where and when it runs again, why it stays
-    off, or that it loses its standby node. Without an option it shows the worst failure. `ha drill` with one of
-    these options is the same command."""
+    off, or that it loses its standby node. Without a node or a domain, it shows the worst failure."""
 
     computes_long = True
     node: Annotated[str, field("Node that fails.", resource="node", max_length=253)] = ""

@@ -7,9 +7,10 @@ from contextlib import closing
 import pytest
 
 from girginosvm.cli.command_table import COMMANDS as CLI_COMMANDS
-from girginosvm.cli.parsing.aliases import CREATE_OR_CHANGE, uniform_name
+from girginosvm.cli.parsing.aliases import CREATE_OR_CHANGE
 from girginosvm.core.access import Role
 from girginosvm.core.errors import Invalid
+from girginosvm.core.texts.command_names import shown_name
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth.commands import CreateUser
 from girginosvm.features.access.customer.commands import CreateCustomer
@@ -381,7 +382,7 @@ def test_each_step_is_a_command_with_its_options() -> None:
     flags = {
         name: {f"--{field['flag']}" for field in command["fields"]} | {"--help"}
         for command in CLI_COMMANDS
-        for name in (command["name"], uniform_name(command["name"]))
+        for name in (command["name"], shown_name(command["name"]))
     }
     flags["selftest"] = {"--cluster"}  # it has a parser of its own
     flags |= {alias: flags[name] for alias, name in CREATE_OR_CHANGE.items()}

@@ -85,7 +85,8 @@ def candidates(words: Sequence[str], names: Callable[[str], list[str]]) -> list[
     *previous, current = words or [""]
     plain = split_global_options(previous)[1]
     family, name_length = match_family(_COMMANDS, plain)
-    if family is None:
+    is_group = len(plain) > name_length and any(name.startswith(f"{' '.join(plain)} ") for name in _LISTED)
+    if family is None or is_group:
         return [(word, text) for word, text in _next_words(plain, current) if word.startswith(current)]
     chosen = family.chosen_forms(plain[name_length:])
     command = chosen[-1] if chosen else family.base or family.forms[0]

@@ -136,10 +136,10 @@ def test_resource_name_lists_its_commands(run_cli: Callable[..., Any]) -> None:
         ("help vm", "vm create"),
         ("vm help", "vm create"),
         ("vms --help", "vm create"),
-        ("cluster --help", "membership join"),
+        ("cluster --help", "cluster join"),
         ("help vm create", "usage: girginosvm vm create NAME --image IMAGE [OPTIONS]"),
         ("help vm rm", "Other names: vm destroy, vm rm, vm remove"),
-        ("cluster status --help", "usage: girginosvm membership status"),
+        ("cluster status --help", "usage: girginosvm status"),
     ],
 )
 def test_help_for_word_or_option(

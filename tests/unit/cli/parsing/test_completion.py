@@ -54,7 +54,7 @@ def tab(agent: Any, tmp_path: Path) -> Any:
 
 
 def test_tab_completes_commands_flags_choices_and_codes(tab: Any) -> None:
-    assert tab("v") == ["vm", "vpc"]
+    assert tab("v") == ["vm"]
     assert {"create", "list", "delete", "serial"} <= set(tab("vm", ""))
     assert tab("vm", "create", "--mem") == ["--memory"]
     assert tab("vm", "create", "--firmware", "") == ["auto", "bios", "uefi"]
@@ -91,7 +91,6 @@ def test_completion_offers_next_word_of_command() -> None:
         "delete",
         "extend",
         "list",
-        "overcommit",
         "release",
         "set",
         "show",
@@ -104,7 +103,7 @@ def test_completion_knows_aliases() -> None:
     assert offered("vm list -o y") == ["yaml"]
     assert offered("vm show -o json we", vm=["web01"]) == ["web01"]
     assert offered("vm des") == ["destroy"]
-    assert offered("vm de") == ["delete", "device"]  # an alias is offered only if no name begins so
+    assert offered("vm de") == ["defaults", "delete", "device"]  # an alias is offered only if no name begins so
     assert {"join", "leave", "recover", "status"} <= set(offered("cluster "))
     assert offered("nodes l") == ["list", "log"]
     assert offered("vms rm web01 we", vm=["web01", "web02", "db01"]) == ["web01", "web02"]

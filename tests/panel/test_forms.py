@@ -30,7 +30,7 @@ def test_form_errors_appear_at_fields_and_keep_values(
     page = open_page("#/machines/new")
     page.fill("#f-name", "not a name")
     page.fill("#f-vcpu", "900")
-    assert "vm create 'not a name'" in page.locator(".equivalent pre").first.inner_text()
+    assert "vm create 'not a name'" in page.locator(".equivalent pre").first.text_content()
     page.locator(".form-foot .primary").click()
     page.wait_for_selector("#e-name:visible")
     assert "lowercase letters" in page.locator("#e-name").inner_text()
@@ -41,7 +41,7 @@ def test_form_errors_appear_at_fields_and_keep_values(
     page.fill("#f-vcpu", "2")
     expect(page.locator(".form .form-error")).to_be_hidden()
     page.fill("#f-memory_mb", "2.5")
-    assert '"memory_mb": 2560' in page.locator(".equivalent pre").nth(1).inner_text()
+    assert '"memory_mb": 2560' in page.locator(".equivalent pre").nth(1).text_content()
     page.locator(".form-foot .primary").click()
     page.wait_for_selector("#detail h2:has-text('fresh-01')")
     assert len(sent) == len({request.headers["idempotency-key"] for request in sent}) == 2
@@ -192,7 +192,7 @@ def test_uploading_image_shows_command_line(open_page: Any, daemon: Any, tmp_pat
     page = open_page("#/images/upload")
     page.fill("#f-name", "rocky-10")
     page.set_input_files("#f-file", tmp_path / "rocky.qcow2")
-    assert page.locator(".equivalent pre").first.inner_text() == "girginosvm image upload rocky-10 --file rocky.qcow2"
+    assert page.locator(".equivalent pre").first.text_content() == "girginosvm image upload rocky-10 --file rocky.qcow2"
     page.get_by_role("button", name="Upload").click()
     page.wait_for_selector("tr[data-id]:has-text('rocky-10')")
     checksum = hashlib.sha256((tmp_path / "rocky.qcow2").read_bytes()).hexdigest()
@@ -202,7 +202,7 @@ def test_uploading_image_shows_command_line(open_page: Any, daemon: Any, tmp_pat
 def test_api_token_is_shown_once_and_command_names_it_first(open_page: Any, daemon: Any) -> None:
     page = open_page("#/settings/tokens/new")
     page.fill("#f-name", "backup")
-    assert page.locator(".equivalent pre").first.inner_text() == (
+    assert page.locator(".equivalent pre").first.text_content() == (
         "girginosvm token create backup --role viewer --days 90"
     )
     page.locator(".form-foot .primary").click()
@@ -245,5 +245,5 @@ def test_password_never_appears_in_command_line_or_rest_call(open_page: Any) -> 
     page = open_page("#/settings/users/new")
     page.fill("#f-email", "a@example.org")
     page.fill("#f-password", "not for the shell history")
-    assert "girginosvm user create a@example.org" in page.locator(".equivalent pre").first.inner_text()
-    assert "history" not in page.locator(".equivalents").inner_text()
+    assert "girginosvm user create a@example.org" in page.locator(".equivalent pre").first.text_content()
+    assert "history" not in page.locator(".equivalents").text_content()

@@ -138,10 +138,10 @@ def test_migration_lists_targets_with_reasons_and_names_the_new_node(page: Page,
     node.call("POST", "/v1/nodes/n2/uncordon", {})
 
 
-def test_form_has_six_fields_and_offers_a_used_key_again(page: Page, node: Node) -> None:
+def test_form_shows_the_main_choices_and_offers_a_used_key_again(page: Page, node: Node) -> None:
     visit(page, "machines/new")
     labels = page.locator(".form > fieldset > .row > :first-child")
-    expect(labels).to_have_text(["Name", "Image", "Size", "Disk", "Network", "SSH keys"])
+    expect(labels).to_have_text(["Name", "Image", "Size", "Disk", "Storage", "Network", "SSH keys", "Incoming connections", "", "Backups"])
     page.fill("#f-name", "keyed")
     page.select_option("#f-image", "tiny")
     page.fill("#f-ssh_keys", KEY)

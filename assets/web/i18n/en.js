@@ -734,7 +734,6 @@ export default {
   "fate.pool": "available for one disk, on the node with the most free space.",
   "fate.network.none": "This network assigns no addresses: the VM gets its address elsewhere.",
   "fate.network": "free addresses in {cidr}. Gateway: {gateway}.",
-  "fate.firewall": "Preset of the network:",
   "fate.network.ipv6": "This network assigns IPv6 addresses only, from {cidr6}.",
   "fate.network.single": "free single addresses, routed by the node.",
   "fate.iso": "ISO image: the VM gets an empty disk, and the image in its drive.",

@@ -734,7 +734,6 @@ export default {
   "fate.pool": "boş alan var (en boş düğümde, tek bir disk için).",
   "fate.network.none": "Bu ağ adres atamaz: sanal makine adresini başka yerden alır.",
   "fate.network": "boş adres var ({cidr}). Ağ geçidi: {gateway}.",
-  "fate.firewall": "Ağın hazır ayarı:",
   "fate.network.ipv6": "Bu ağ yalnızca {cidr6} içinden IPv6 adresi atar.",
   "fate.network.single": "boş tekil adres var; bunları düğüm yönlendirir.",
   "fate.iso": "ISO imajı: sanal makineye boş bir disk verilir, imaj sürücüsüne takılır.",

@@ -1,205 +1,33 @@
 // The form to create something, made from the schema of the operation, with the equivalent command line and REST call.
-import { memoryLimit } from "../components/capacity.js";
 import { h } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
 import { equivalents } from "../components/forms/cli_and_rest.js";
 import { dialog, errorBox } from "../components/forms/dialog.js";
+import { inGroup } from "../components/forms/fields.js";
 import { form } from "../components/forms/form.js";
 import { operationToast } from "../components/operation_toast.js";
 import { toast } from "../components/toast.js";
 import { writeButton } from "../components/write_buttons.js";
 import { get, newKey, send } from "../http.js";
-import { bytes, loadTexts, mebibytes, number, t, translate } from "../i18n.js";
-import { isAllowedEverywhere, mayOpenForm, seesCluster, withinGrants } from "../permissions.js";
+import { loadTexts, t } from "../i18n.js";
+import { mayOpenForm, withinGrants } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
-import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
+import { reloadSoon, stream, watch, watchStream } from "../store.js";
 import { bridgeNote, offerBridges } from "./node/host_network.js";
-import { offerModels } from "./node/processors.js";
 import { downloadHint, offerMirrorImages } from "./storage/mirror_catalogue.js";
-import { LIMITS, planNote, sizeText } from "./vm/plan_texts.js";
-import { offerSavedKeys } from "./vm/ssh_keys.js";
 import { POOL_FORMS } from "./storage/pool_forms.js";
+import { VM_FORM } from "./vm/create/form.js";
+import { LIMITS } from "./vm/plan_texts.js";
 
 await loadTexts("login");
-
-const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);
-const planDisk = (values) => findByName("plans", values.plan)?.disk_gb ?? 0;
-const boldText = (text) => h("b", {}, text);
-
-// The answer of the last placement preview, or null. Before it arrives, the node with the most free memory is assumed.
-let placement = null;
-// Saves the SSH keys that were pasted into the open form.
-let saveNewKeys = () => {};
-
-function bestNode() {
-  const free = (node) =>
-    memoryLimit(node) - (node.memory_reserve_mb ?? 0) - (node.memory_failover_mb ?? 0) - node.memory_used_mb;
-  const node =
-    (placement?.node && findByName("nodes", placement.node)) ||
-    [...rowsOf("nodes").values()].sort((a, b) => free(b) - free(a))[0];
-  return node && { node, free: Math.max(0, free(node)) };
-}
-
-// Notes beside the fields: what a value means.
-const FIELD_NOTES = {
-  bridge: bridgeNote,
-  image(name) {
-    const image = findByName("images", name);
-    const pulling = [...rowsOf("images").values()].find(({ state }) => state === "pulling");
-    if (image?.iso) return t("fate.iso");
-    if (!image && pulling) return t("fate.image.pulling", pulling);
-    return image
-      ? [
-          t(image.version ? "fate.image" : "fate.image.plain", {
-            version: image.version,
-            gib: number(image.min_disk_gb || image.virtual_gb),
-          }),
-          image.signed || image.distribution ? "" : ` ${t("fate.unsigned")}`,
-        ]
-      : t("fate.no-image");
-  },
-  plan(name) {
-    const plan = findByName("plans", name);
-    return plan ? planNote(plan) : !rowsOf("plans").size && t("vm-plan.none");
-  },
-  vcpu(value, values) {
-    if (values.plan) return t("vm-plan.sets");
-    const best = bestNode();
-    return (
-      best && [
-        boldText(t("fate.cpus", { n: value ?? "–", all: number(best.node.cpus) })),
-        ` ${t("fate.cpus.say", { node: best.node.name, used: number(best.node.vcpus ?? 0) })}`,
-      ]
-    );
-  },
-  memory_mb(value, values) {
-    if (values.plan) return t("vm-plan.sets");
-    const best = bestNode();
-    return (
-      best &&
-      Number.isInteger(value) && [
-        boldText(t("fate.memory.takes", { used: mebibytes(value) })),
-        ` ${t("fate.memory.free", { free: mebibytes(best.free), node: best.node.name })}`,
-      ]
-    );
-  },
-  disk_gb(value, values) {
-    const image = findByName("images", values.image);
-    if (planDisk(values)) return t("fate.disk.plan", { gib: number(planDisk(values)) });
-    if (image?.iso) return t("fate.disk.iso");
-    return value === 0 && image ? t("fate.disk.image", { gib: number(image.virtual_gb) }) : null;
-  },
-  pool(name) {
-    const pool = findByName("pools", name);
-    if (!pool || !seesCluster()) return null;
-    if (pool.shared) return [boldText(bytes(pool.largest_disk_bytes)), ` ${t("fate.pool.shared")}`];
-    const node = placement?.node;
-    const available = node && pool.available_bytes[node];
-    return available === undefined || !node
-      ? [boldText(bytes(pool.largest_disk_bytes)), ` ${t("fate.pool")}`]
-      : [boldText(bytes(available)), ` ${t("fate.pool.node", { node })}`];
-  },
-  ssh_keys(keys, values) {
-    const image = findByName("images", values.image);
-    if (image?.iso) return t("fate.keys.iso");
-    if (!keys?.length && !values.password && !values.user_data)
-      return [boldText(t("fate.keys.none")), ` ${t("fate.keys.none.say")}`];
-    return image?.login && !values.user_data && t("fate.keys.user", { user: image.login });
-  },
-  firewall(preset, values) {
-    const inherited = preset === "auto" && findByName("networks", values.network)?.firewall;
-    return inherited && [`${t("fate.firewall")} `, boldText(t(`option.${inherited}`))];
-  },
-  network(name) {
-    const net = findByName("networks", name);
-    if (net && !net.cidr) return net.cidr6 ? t("fate.network.ipv6", net) : t("fate.network.none");
-    if (net?.addresses?.length) return [boldText(number(net.free)), ` ${t("fate.network.single")}`];
-    if (!net) return null;
-    const way = { nat: t("fate.network.nat"), vpc: t("fate.network.vpc") }[net.kind] ?? "";
-    const text = t("fate.network", { cidr: net.cidr, gateway: net.gateway || "–" });
-    return [boldText(number(net.free)), ` ${text} ${way}`.trimEnd()];
-  },
-};
-
-const PLACEHOLDERS = {
-  disk_gb(values) {
-    const image = findByName("images", values.image);
-    return planDisk(values) || (image && !image.iso ? image.virtual_gb : "");
-  },
-};
-
-function sizeOfPlan(values) {
-  const plan = findByName("plans", values.plan);
-  return plan ? { vcpu: plan.vcpu, memory_mb: plan.memory_mb } : {};
-}
-
-/** Fill in the disk of a chosen plan. A plan without one keeps a size that the user has typed. */
-function fillDiskFromPlan(fields) {
-  let filled = 0;
-  fields.element.querySelector("#f-plan").addEventListener("change", () => {
-    const values = fields.readValues();
-    if (planDisk(values) || values.disk_gb === filled) fields.fill("disk_gb", planDisk(values) || "");
-    filled = planDisk(values);
-  });
-}
-
-/** Make one field of plan, vCPUs and memory, since the plan sets the other two. */
-function joinSizeFields(form) {
-  const rows = ["plan", "vcpu", "memory_mb"].map((name) => form.querySelector(`#f-${name}`).closest(".row"));
-  const parts = rows.map((row) => [...row.children]);
-  const inputs = parts.map(([label, input]) => h("div", {}, label, input));
-  const notes = parts.map(([, , note]) => note);
-  rows[0].replaceWith(
-    h(
-      "div",
-      { class: "row size-row", role: "group", "aria-labelledby": "size-label" },
-      h("span", { class: "label", id: "size-label" }, t("group.size")),
-      h("div", { class: "size-inputs" }, inputs),
-      h("div", { class: "description" }, notes),
-    ),
-  );
-  rows.forEach((row) => row.remove());
-}
-
-const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
 
 const NAME_ERRORS = ["name-taken", "plan-exists", "pool-exists", "network-exists", "image-exists", "token-exists"];
 // The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer, values)`: the address to open afterwards.
 // `start`: initial values that differ from the defaults of the API.
-// `notes`: instead of the usual notes beside the fields. `hint(problem)`, `said(answer, name)`: instead of the usual texts.
+// `notes`, `placeholders`: of the fields. `hint(problem)`, `said(answer, name)`: instead of the usual texts.
+// `behaviourOf(fields)` replaces parts of PLAIN_BEHAVIOUR.
 const FORMS = {
-  machines: {
-    action: "CreateVm",
-    method: "POST",
-    path: "/v1/vms",
-    title: "vm.create.title",
-    groups: ["what"],
-    folded: ["network", "guest", "boot", "pool", "devices", "place", "order", "notes"],
-    overrides: {
-      ...inGroup("what", "vcpu", "memory_mb", "disk_gb", "network", "ssh_keys"),
-      ...inGroup("boot", "firmware", "secure_boot", "tpm", "start"),
-      ...inGroup("pool", "pool", "full_copy"),
-      ...inGroup("devices", "cpu_model"),
-      nested: { hasAutomatic: true, default: "", "x-form": { group: "devices", hint: "new-vm-nested" } },
-      plan: { "x-form": { empty: "vm-plan.custom" }, describe: sizeText },
-      second_iso: { "x-form": { group: "devices", empty: "option.auto" }, default: "", accepts: (image) => image.iso },
-    },
-    without: ["saved_keys"],
-    locks: sizeOfPlan,
-    prepare(fields) {
-      fillDiskFromPlan(fields);
-      if (isAllowedEverywhere("vm.create")) offerModels(fields);
-      joinSizeFields(fields.element);
-      saveNewKeys = offerSavedKeys(fields.element.querySelector("#f-ssh_keys"));
-    },
-    needs: ["images", "networks", "pools", "nodes", "vms", "plans"],
-    list: "vms",
-    button: "create.name",
-    done(answer) {
-      saveNewKeys();
-      return to("machines", answer.vm);
-    },
-  },
+  machines: VM_FORM,
   images: {
     action: "PullImage",
     method: "POST",
@@ -231,6 +59,7 @@ const FORMS = {
       project: { "x-form": { group: "use", hint: "network-project" } },
       firewall: { "x-form": { group: "use", hint: "network-firewall" } },
     },
+    notes: { bridge: bridgeNote },
     prepare: offerBridges,
     needs: ["networks", "nodes"],
     list: "networks",
@@ -271,7 +100,6 @@ const FORMS = {
       disk_gb: { "x-form": { hint: "plan-disk" } },
       nested: { hasAutomatic: true, default: "", "x-form": { hint: "new-plan-nested" } },
     },
-    notes: {},
     needs: ["plans"],
     list: "plans",
     button: "create.name",
@@ -306,84 +134,15 @@ const FORMS = {
 };
 const PAGE_OF_FORM = { users: "settings", tokens: "settings", vpc: "network", empty: "storage", ceph: "storage", nfs: "storage" };
 
-const PLACEMENT_FIELDS = [
-  "image",
-  "plan",
-  "memory_mb",
-  "disk_gb",
-  "pool",
-  "firmware",
-  "secure_boot",
-  "tpm",
-  "cpu_model",
-  "network",
-  "project",
-  "node",
-  "tags",
-  "anti_affinity",
-  "anti_affinity_soft",
-];
-const TYPING_PAUSE_MS = 250;
-
-/**
- * Request where a VM with the form's values would be placed, after a pause in typing. `onAnswer(answer)` gets null if
- * the values are invalid. Returns {ask(values), again(), end()}.
- */
-function previewPlacement(onAnswer) {
-  let timer = 0;
-  let control = null;
-  let lastQuery = "";
-  return {
-    ask(values) {
-      const query = new URLSearchParams(
-        Object.entries(values).filter(
-          ([name, value]) => PLACEMENT_FIELDS.includes(name) && ![null, "", false].includes(value),
-        ),
-      ).toString();
-      if (query === lastQuery) return;
-      lastQuery = query;
-      clearTimeout(timer);
-      control?.abort();
-      control = new AbortController();
-      const { signal } = control;
-      timer = setTimeout(
-        () =>
-          get(`/v1/placement?${query}`, signal).then(
-            onAnswer,
-            (problem) => problem.name !== "AbortError" && onAnswer(null),
-          ),
-        TYPING_PAUSE_MS,
-      );
-    },
-    again() {
-      lastQuery = "";
-    },
-    end() {
-      clearTimeout(timer);
-      control?.abort();
-      placement = null;
-    },
-  };
-}
-
-/** The answer as a text: the node, and how many are possible; or why there is none. */
-function placementText({ node, fit: count, reasons }, memoryMb) {
-  const why = reasons
-    .slice(0, 3)
-    .map((reason) =>
-      [reason.node, translate(`placed.${reason.word}`, reason.values) ?? reason.text].filter(Boolean).join(" "),
-    )
-    .join("; ");
-  if (!node) return [h("b", { class: "bad" }, t("create.nowhere")), h("span", {}, ` ${why}.`)];
-  const row = findByName("nodes", node);
-  const capacity = row && memoryLimit(row) - (row.memory_reserve_mb ?? 0);
-  // Rounded down, as in the reasons of the placement that the VM's page shows afterwards.
-  const percent = capacity > 0 && Math.floor((100 * (row.memory_used_mb + (Number(memoryMb) || 0))) / capacity);
-  return [
-    h("b", {}, t(count === 1 ? "create.lands.only" : "create.lands", { node, n: number(count) })),
-    capacity > 0 && ` ${t("create.booked", { n: number(percent) })}`,
-  ];
-}
+const PLAIN_BEHAVIOUR = {
+  toSend: (values) => values,
+  update() {}, // after each change of a field
+  status: () => "", // the text beside the buttons
+  ready() {}, // awaited before the request
+  sent() {}, // awaited after it, with the answer
+  again() {}, // a list has changed
+  end() {},
+};
 
 /** Show a token: it is in this answer and nowhere else. */
 function showToken({ name, token }) {
@@ -478,25 +237,20 @@ function drawForm(element, definition, pageName, schema) {
     without: definition.without,
     only: definition.only,
     locks: definition.locks,
-    consequences: definition.notes ?? FIELD_NOTES,
-    placeholders: PLACEHOLDERS,
+    consequences: definition.notes,
+    placeholders: definition.placeholders,
     preset: { ...definition.start, ...Object.fromEntries(currentPlace().query) },
     onChange: () => fields && update(),
   };
   fields = form(schema, withinGrants(definition.action, schema, options));
-  const status = h("p", { class: "description", role: "status" });
-  const preview =
-    pageName === "machines" &&
-    previewPlacement((answer) => {
-      placement = answer;
-      fields.update();
-    });
+  const status = h("div", { class: "description", role: "status" });
+  const behaviour = { ...PLAIN_BEHAVIOUR, ...definition.behaviourOf?.(fields) };
   const page = h(
     "form",
     { novalidate: true, onsubmit: submit },
     error.box,
     fields.element,
-    equivalent.element,
+    h("details", { class: "equivalent-details" }, h("summary", {}, t("twin.both")), equivalent.element),
     h(
       "div",
       { class: "form-foot" },
@@ -513,12 +267,12 @@ function drawForm(element, definition, pageName, schema) {
   if (more) more.open = [...more.querySelectorAll("[name]")].some(({ name }) => currentPlace().query.has(name));
 
   function update() {
-    const values = fields.values();
+    behaviour.update();
+    const values = behaviour.toSend(fields.values());
     equivalent.show(values, fields.schemas, key);
     submitButton.textContent =
       values.name || values.email ? t(definition.button, { name: values.name || values.email }) : t(definition.title);
-    if (preview) preview.ask(fields.readValues());
-    const text = h("span", {}, placement ? placementText(placement, fields.readValues().memory_mb) : "");
+    const text = h("span", {}, behaviour.status());
     if (status.textContent !== text.textContent) status.replaceChildren(text);
   }
 
@@ -529,8 +283,10 @@ function drawForm(element, definition, pageName, schema) {
     error.box.hidden = true;
     if (definition.waiting) status.textContent = t(definition.waiting);
     try {
-      const values = fields.values();
+      await behaviour.ready();
+      const values = behaviour.toSend(fields.values());
       const answer = await send(definition.method, definition.path, values, key);
+      await behaviour.sent(answer);
       reloadSoon(definition.list, 0);
       const name = values.name ?? values.email;
       const said = definition.said?.(answer, name) || t(answer?.operation ? "said.create" : "said.created", { name });
@@ -554,9 +310,9 @@ function drawForm(element, definition, pageName, schema) {
   return {
     ...fields,
     refill() {
-      preview && preview.again();
+      behaviour.again();
       fields.refill();
     },
-    end: () => preview && preview.end(),
+    end: behaviour.end,
   };
 }

@@ -22,6 +22,9 @@ export const checkbox = (label, attributes) =>
 export const smallButton = (text, onclick, attributes = {}) =>
   h("button", { type: "button", class: "btn compact", onclick, ...attributes }, text);
 
+/** Overrides for `form` that put these fields into a group. */
+export const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
+
 // A command line is left as it is, up to the end of its clause. An option may be followed by its value.
 const COMMAND_OR_OPTION = /girginosvm [a-z][^;,]*|(?<![\w-])--([a-z][a-z0-9-]*)(?: ([a-z0-9-]+))?/g;
 

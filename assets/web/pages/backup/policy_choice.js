@@ -18,6 +18,14 @@ export async function addToPolicy(name, vmId) {
   await send("POST", PATH, { name, projects, tags, vms: [...vms, vmId] });
 }
 
+/** Create a policy that backs up all VMs and the center each night. No policy of the same name may be changed by that. */
+export async function createNightlyPolicy(destination) {
+  const taken = (await get(`${PATH}?limit=1000`)).items.map(({ name }) => name);
+  let name = "nightly";
+  for (let n = 2; taken.includes(name); n += 1) name = `nightly-${n}`;
+  await send("POST", PATH, { name, destination, all_vms: true, center: true, keep_daily: 7, keep_weekly: 4 });
+}
+
 /** Open the dialog that adds a VM to a policy; if no policy is enabled, the dialog that creates one. */
 export async function choosePolicy(vm) {
   const policies = (await get(`${PATH}?limit=1000`)).items.filter(({ state }) => state !== "disabled");

@@ -40,12 +40,15 @@ class ShowVmDefaults(Query, frozen=True, kw_only=True):
 
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
     plan: Annotated[str, field("Plan of the VM.", resource="plan", max_length=63)] = ""
+    network: Annotated[
+        str, field("Network whose firewall to show; empty: the default.", resource="network", max_length=63)
+    ] = ""
 
     def fetch(self, reader: Reader) -> NewVmDefaults:
         is_team = reader.role is Role.NONE
         defaults = Defaults(reader, self.project, self.plan, is_team=is_team)
         pool, network, protection = defaults.choose("pool"), defaults.choose("network"), defaults.protection()
-        firewall = defaults.firewall(network.value)
+        firewall = defaults.firewall(self.network or network.value)
         choices = {"pool": pool, "network": network, "firewall": firewall, "protect": protection}
         return NewVmDefaults(
             pool=name_of_shared(reader, "pool", pool.value) or "",

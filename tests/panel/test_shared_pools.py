@@ -223,7 +223,7 @@ def test_retained_disk_of_another_node_is_attached(nodes: Nodes, panel: Panel, v
 
 def test_vm_gets_a_standby_node_and_is_taken_over_by_hand(nodes: Nodes, panel: Panel, vm: str) -> None:
     page = panel.go(f"machines/{vm}/protection")
-    panel.open_dialog("standby", "Protect on a chosen node…", "Seçilen düğümle korumaya al…")
+    panel.open_dialog("standby", "Protect on a chosen node…", "Seçilen düğümle koru…")
     page.select_option("dialog [name=target]", "n1")
     submit(page)
     panel.go(f"replicas/{vm}")

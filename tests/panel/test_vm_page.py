@@ -141,7 +141,9 @@ def test_migration_lists_targets_with_reasons_and_names_the_new_node(page: Page,
 def test_form_shows_the_main_choices_and_offers_a_used_key_again(page: Page, node: Node) -> None:
     visit(page, "machines/new")
     labels = page.locator(".form > fieldset > .row > :first-child")
-    expect(labels).to_have_text(["Name", "Image", "Size", "Disk", "Storage", "Network", "SSH keys", "Incoming connections", "", "Backups"])
+    expect(labels).to_have_text(
+        ["Name", "Image", "Size", "Disk", "Storage", "Network", "SSH keys", "Incoming connections", "", "Backups"]
+    )
     page.fill("#f-name", "keyed")
     page.select_option("#f-image", "tiny")
     page.fill("#f-ssh_keys", KEY)
@@ -190,7 +192,9 @@ def test_protected_vm_is_not_offered_for_deletion_from_a_row_of_the_list(page: P
 
 
 def test_address_with_a_name_leads_to_the_page_of_the_id(open_panel: OpenPanel, web: str) -> None:
-    expect(open_panel("#/machines/web/backups/snapshots", "viewer")).to_have_url(re.compile(f"#/machines/{web}/backups/snapshots$"))
+    expect(open_panel("#/machines/web/backups/snapshots", "viewer")).to_have_url(
+        re.compile(f"#/machines/{web}/backups/snapshots$")
+    )
 
 
 def test_dialog_stays_if_an_error_moves_its_button_during_the_click(open_panel: OpenPanel, web: str) -> None:

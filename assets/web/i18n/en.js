@@ -1550,7 +1550,7 @@ export default {
   "copy.detached": "detached",
   "copy.own": "node of the VM",
   "copy.was": "last known: {state}",
-  "replicate": "Protect…",
+  "replicate": "Protect on a chosen node…",
   "replicate.title": "Protect {name}?",
   "replicate.say": "A standby node then has every write of {name}. If its host fails, {name} can run there; with automatic failover on, it restarts there by itself. During the copy {name} keeps running, and pauses for a moment at the end.",
   "replicate.do": "Protect",

@@ -1550,7 +1550,7 @@ export default {
   "copy.detached": "devre dışı",
   "copy.own": "sanal makinenin düğümü",
   "copy.was": "son bilinen: {state}",
-  "replicate": "Koru…",
+  "replicate": "Seçilen düğümle koru…",
   "replicate.title": "{name} korumaya alınsın mı?",
   "replicate.say": "Böylece {name} sanal makinesinin yazdığı her şey bir standby düğümde de bulunur. Sunucusu arızalanırsa orada çalışabilir; otomatik yük devretme açıksa kendiliğinden başlar. İlk kopyalama sırasında {name} çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar.",
   "replicate.do": "Koru",

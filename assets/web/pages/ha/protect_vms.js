@@ -1,11 +1,10 @@
-// The dialogs that protect one VM or several. They store the setting, and the cluster does the rest.
+// The dialog that protects several VMs. It stores the setting, and the cluster does the rest.
 import { resultList } from "../../components/batch_results.js";
 import { h } from "../../components/dom.js";
 import { confirm, dialog } from "../../components/forms/dialog.js";
 import { checkbox, textInput } from "../../components/forms/fields.js";
 import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
-import { writeButton } from "../../components/write_buttons.js";
 import { failoverPolicy, missingNodes } from "../../failover_state.js";
 import { send } from "../../http.js";
 import { loadTexts, mebibytes, number, t } from "../../i18n.js";
@@ -85,19 +84,6 @@ async function protectAll(vms, obstacle) {
       if (!box.open) toast(t("said.failed", { what: vm.name, why: problem.message }), "fault");
     }
   }
-}
-
-/** The button that protects one VM, {id, name}. */
-export function protectButton(vm) {
-  const ask = () =>
-    confirm({
-      title: t("replicate.title", { name: vm.name }),
-      button: t("protect.do"),
-      body: h("p", {}, t("protect.say")),
-      equivalent: { line: commandOf(vm), method: "POST", path: pathOf(vm), body: BODY },
-      action: () => send("POST", pathOf(vm), BODY),
-    });
-  return writeButton(h("button", { type: "button", class: "btn compact", onclick: ask }, t("replicate")), "vm.change");
 }
 
 /** Ask which VMs to protect. `arms`: it proposes to switch failover on, too. */

@@ -28,7 +28,7 @@ import { failoverHeader } from "./failover_header.js";
 import { failoverNodesPage } from "./failover_nodes.js";
 import { failoverSettingsPage } from "./failover_settings.js";
 import { failoverDecisionsPage } from "./failover_timeline.js";
-import { protectButton } from "./protect_vms.js";
+import { protectButton } from "../vm/vm_protect.js";
 import { reservedMemoryPage } from "./reserved_memory.js";
 import { failoverSection } from "./vm_failover.js";
 import { replicaProgress, replicaSection } from "./vm_replicas.js";
@@ -40,7 +40,7 @@ const otherNodeOf = (row) => withoutCopies(row)?.standby ?? otherCopy(row)?.node
 const disksOf = (row) => withoutCopies(row)?.shared_pools.join(", ") ?? replicaState(row);
 const diskRank = (row) => (withoutCopies(row) ? Infinity : replicaRank(row));
 const hasDiskProblem = (row) => !withoutCopies(row) && replicaNeedsAttention(row);
-const offer = (row) => row.plain && !row.plain.protect && protectButton(row);
+const offer = (row) => row.plain && protectButton(row, row.plain);
 const priorityOf = (row) => protectionOf(row)?.priority ?? 0;
 // A problem of the copies comes first, since it is also the reason for missing protection.
 const detailsOf = (row) =>

@@ -61,7 +61,7 @@ const TABS = {
 const MANAGED_TABS = ["graphs", "hardware", "firewall", "backups", "protection"];
 const WATCHED_LISTS = ["nodes", "leases", "networks", "forwards", "replicas", "pools", "probes", "operations"];
 // These can change without an event about the VM.
-const QUIET_TABLES = ["vm_restart", "snapshot"];
+const QUIET_TABLES = ["vm_restart", "snapshot", "protection_wish", "ha_vm", "ha_policy", "replica_set", "node_away"];
 
 /** The row of tabs. Its links are made once, so that they keep their place and the focus. Returns {element, mark}. */
 function tabRow(id) {

@@ -1,22 +1,26 @@
 // Whether a VM restarts on another node if its host fails, and the dialogs that request and end that.
 import { isStale, statusKind, statusText } from "../../components/status.js";
-import { protectionOf, protectionState } from "../../failover_state.js";
-import { t, translateMessage } from "../../i18n.js";
+import { isUnprotected, protectionOf, protectionState, protectionText } from "../../failover_state.js";
+import { loadTexts, t, translateMessage } from "../../i18n.js";
 import { changeButton, vmDialog } from "./vm_dialog.js";
+
+await loadTexts("vm");
+
+const standbyText = ({ standby }) => standby && t("vm-failover.standby", { node: standby });
 
 /** [shape, state, note]. Only the details have the protection of a VM without a standby node, and that of a team's VM. */
 export function protectionTexts(vm, details) {
-  if (protectionOf(vm)) {
-    const [state, { standby }] = [protectionState(vm), protectionOf(vm)];
-    return [statusKind(state), statusText(state), standby && t("vm-failover.standby", { node: standby })];
+  if (protectionOf(vm) && details?.protection?.state !== "copying") {
+    const state = protectionState(vm);
+    return [statusKind(state), statusText(state), isUnprotected(vm) ? protectionText(vm) : standbyText(protectionOf(vm))];
   }
   if (!details) return ["unknown", t("loading")];
-  const { state = "off", standby, detail, message } = details.protection ?? {};
+  const { state = "off", detail, message } = details.protection ?? {};
   const reason = (message && translateMessage(message)) ?? detail;
   if (state === "off") return ["stop", statusText("unprotected"), t("vm-failover.off")];
   if (["waiting", "copying"].includes(state)) return [state === "waiting" ? "attn" : "work", t(`protecting.${state}`), reason];
-  const shown = isStale(vm) ? "unknown" : state === "paused" ? "failover-paused" : state;
-  return [statusKind(shown), statusText(shown), reason || (standby && t("vm-failover.standby", { node: standby }))];
+  const shown = isStale(vm) ? "unknown" : state;
+  return [statusKind(shown), statusText(shown), reason || standbyText(details.protection)];
 }
 
 const isWanted = (vm, details) => Boolean(details.protect || protectionOf(vm));

@@ -7235,6 +7235,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [
             {'name': 'project', 'help': 'Project that the VM will belong to.', 'flag': 'project', 'type': 'str', 'default': 'default'},
             {'name': 'plan', 'help': 'Plan of the VM.', 'flag': 'plan', 'type': 'str', 'ref': 'plan', 'default': ''},
+            {'name': 'network', 'help': 'Network whose firewall to show; empty: the default.', 'flag': 'network', 'type': 'str', 'ref': 'network', 'default': ''},
         ],
     },
     {

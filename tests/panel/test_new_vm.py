@@ -18,12 +18,13 @@ from tests.support.node_processes import create_qcow2
 from tests.support.panel_sessions import OpenPanel, add_users, expect_toast, panel_sessions, press, submit
 from tests.support.project_teams import furnish_project
 from tests.support.shared_pools import KEY
-from tests.support.vm_pair import host_of
+from tests.support.vm_pair import host_of, wait_for_end
 
 pytestmark = pytest.mark.web
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl desk"
 PROTECT = "Restart on another node if its host fails"
 PUBLIC = {"name": "public", "bridge": "br-public", "cidr": "192.0.2.0/24", "gateway": "192.0.2.1"}
+SHOPS = {"name": "shops", "bridge": "br-shops", "cidr": "198.51.100.0/24", "firewall": "web"}
 FAILOVER_MS = 120_000
 
 
@@ -33,6 +34,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupNode]:
     with BackupNode(root / "node", root / "share") as node:
         add_users(node.set_up())
         node.call_ok("POST", "/v1/networks", PUBLIC)
+        node.call_ok("POST", "/v1/networks", SHOPS)
         furnish_project(node, "shop", 1)
         add_user(node, "team@example.org", shop="admin")
         yield node
@@ -57,14 +59,17 @@ def create(page: Page, name: str) -> None:
 def test_key_proposes_ssh_unless_the_user_or_a_default_has_chosen(open_panel: OpenPanel, node: BackupNode) -> None:
     page = open_panel("#/machines/new?network=public")
     incoming, outcome = page.get_by_label("Incoming connections"), page.locator(".outcome")
-    expect(outcome).to_contain_text("accepts no incoming connection")
+    expect(outcome).to_contain_text("on network public, not protected, not backed up, all ports open.")
     page.fill("#f-ssh_keys", SSH_KEY)
     expect(outcome).to_contain_text("SSH open")
+    page.select_option("#f-network", "shops")
+    expect(incoming).to_have_value("web")
     page.fill("#f-ssh_keys", "")
-    expect(incoming).to_have_value("locked")
-    incoming.select_option("web")
+    page.select_option("#f-network", "public")
+    expect(incoming).to_have_value("open")
+    incoming.select_option("locked")
     page.fill("#f-ssh_keys", SSH_KEY)
-    expect(outcome).to_contain_text("HTTP and HTTPS open")
+    expect(outcome).to_contain_text("accepts no incoming connection")
 
     node.call_ok(
         "POST", "/v1/plans", {"name": "closed", "vcpu": 1, "memory_mb": 64, "firewall": "locked", "protection": "on"}
@@ -148,7 +153,10 @@ def test_vm_of_one_form_survives_its_host(chromium: Browser, tmp_path_factory: p
             press(page, "Create ceph")
             expect(page.get_by_text("Reaches the pool")).to_have_count(3)
 
-            visit(page, "machines/new?node=n3")  # the panel's own node has to stay
+            for name in ("n1", "n2"):  # so that the VM gets n3, and the panel's own node can stay
+                answer = first.call_ok("POST", "/v1/vms", {"name": f"on-{name}", "image": "tiny", "node": name})
+                wait_for_end(first, answer)
+            visit(page, "machines/new")
             describe(page, "web")
             page.select_option("#f-pool", "ceph")
             page.select_option("#f-network", "public")

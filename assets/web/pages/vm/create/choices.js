@@ -4,6 +4,8 @@ import { currentPlace } from "../../../router.js";
 
 const NAMES = ["pool", "network", "firewall", "protect"];
 const STORED_SOURCES = ["project", "plan", "cluster"];
+// A network gets one of these by itself.
+const AUTOMATIC_PRESETS = ["open", "locked"];
 
 /** Returns {update(values), toSend(values), ready(), again()}. `fields`: the form. */
 export function defaultChoices(fields) {
@@ -27,10 +29,10 @@ export function defaultChoices(fields) {
     request = get(`/v1/vm-defaults?${query}`).then(show, () => show(null));
   }
 
-  /** An SSH key is useless behind a firewall that blocks everything, unless an administrator has chosen that. */
+  /** A VM with an SSH key is proposed SSH, unless an administrator has chosen a preset. */
   function proposal(name, { ssh_keys: keys }) {
-    const opensSsh = keys?.length > 0 && defaults.firewall === "locked" && !STORED_SOURCES.includes(defaults.sources.firewall);
-    return name === "firewall" && opensSsh ? "ssh-only" : defaults[name];
+    const isChosen = STORED_SOURCES.includes(defaults.sources.firewall) || !AUTOMATIC_PRESETS.includes(defaults.firewall);
+    return name === "firewall" && keys?.length > 0 && !isChosen ? "ssh-only" : defaults[name];
   }
 
   /** Returns whether the field has changed. A pool or network is set once its list has arrived. */

@@ -64,7 +64,7 @@ function outcome(backup, memoryMb) {
   const preview = lastPreview();
   if (!preview) return "";
   const summary = backup?.apply ? withBackups(preview.summary, backup.schedule) : preview.summary;
-  return [preview.node && h("b", { class: "outcome" }, translatedElement(summary.said, summary.says)), placementText(preview, memoryMb)];
+  return [preview.node && h("b", { class: "outcome" }, translatedElement(summary.said, summary.says)), h("span", {}, placementText(preview, memoryMb))];
 }
 
 /** Complete the drawn form, and return its `behaviour`. */

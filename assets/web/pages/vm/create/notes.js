@@ -87,7 +87,7 @@ export const FIELD_NOTES = {
       return [boldText(t("fate.keys.none")), ` ${t("fate.keys.none.say")}`];
     return image?.login && !values.user_data && t("fate.keys.user", { user: image.login });
   },
-  firewall: (preset) => [findText(`new-vm.incoming.${preset}`) ?? `${t(`incoming.${preset}.ports`)}.`, ` ${t("hint.firewall")}`],
+  firewall: (preset) => [findText(`incoming.${preset}.say`) ?? `${t(`incoming.${preset}.ports`)}.`, ` ${t("hint.firewall")}`],
   protect(isOn, values) {
     if (!isOn) return t("vm-failover.off");
     if (missingNodes() > 0) return t("new-vm.protect.nodes");

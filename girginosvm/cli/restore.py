@@ -15,6 +15,7 @@ from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError
+from girginosvm.cli.running.new_vms import current_notes
 from girginosvm.core.texts.command_names import shown_name
 
 _PREVIEW_COLUMNS = ("name", "project", "action", "backup_at", "backup", "disks", "problem")
@@ -114,6 +115,8 @@ class _BatchProgress(ProgressPrinter):
             problem = result["problem"]
             outcome = f"failed: {problem['detail']}" if problem else f"{self._verb} on {result['node']}"
             self._console.print_line(f"{result['name']}: {outcome}")
+            for note in () if problem else current_notes(self._client, result["vm"]):
+                self._console.print_message(f"  {self._console.advise(note, False)}")
             hint = (result.get("refusal") or problem or {}).get("hint")
             for remark in (*result["remarks"], *([f"hint: {hint}"] if hint else [])):
                 self._console.print_line(f"  {remark}")
@@ -191,6 +194,10 @@ def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any
     for item in (item for item in items if item.get("remarks") or item.get("hint")):
         for line in _describe(item, item["action"]):
             console.print_line(line)
+    summaries = ((item["name"], item["summary"]["says"]) for item in preview["items"] if item.get("summary"))
+    console.stdout.flush()
+    for name, sentence in summaries:
+        console.print_message(f"{name}: {sentence}")
 
 
 def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> None:

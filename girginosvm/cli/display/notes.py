@@ -21,6 +21,7 @@ _WITH_WARNINGS: Final = (
     "vm order show",
     "quota default set",
 )
+_WITH_SUMMARY: Final = ("vm adopt", "vm backup restore", "vm clone", "vm create", "vm placement")
 _DESTINATION_FAULTS: Final = {
     "unreachable": "does not answer",
     "refused": "refuses access",
@@ -32,6 +33,8 @@ _QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", G
 
 def without_needless_fields(command: str, result: Any) -> Any:
     """Return a result without the fields that a table leaves out: warnings, and an order's `repeat` if it is false."""
+    if command in _WITH_SUMMARY and isinstance(result, dict):  # a note has its sentence
+        result = {name: item for name, item in result.items() if name not in ("summary", "backup_choices")}
     if command == "access grant" and isinstance(result, dict):  # a note has them
         return {name: item for name, item in result.items() if name not in ("reach", "reaches")}
     if not isinstance(result, dict) or command not in (*_WITH_WARNINGS, "vm order rm"):

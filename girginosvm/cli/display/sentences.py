@@ -27,6 +27,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm cloud-init set": "The user-data of {vm} was stored. The next rebuild uses it.",
     "vm convert": "{vm} is now an ordinary VM[ and {status}].",
     "vm create": {"status": "{name} {status}.", "": "{name} was created[ on {node}]."},
+    "vm defaults set": "The defaults for new VMs were changed.",
     "vm delete": {"purge": "{vm} was deleted with its disks.", "": "{vm} was deleted."},
     "vm disk add": "{vm} has a new disk of {size_gb}.[ {reboot}]",
     "vm disk attach": {

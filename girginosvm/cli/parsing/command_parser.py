@@ -200,6 +200,12 @@ def _add_local_options(option_group: argparse._ArgumentGroup, command: CliComman
     if command["name"] == "vm import":
         dry_run_help = "read the source and show the VM, without creating it"
         option_group.add_argument("--dry-run", dest="_dry_run", action="store_true", help=dry_run_help)
+    if command["name"] in ("vm create", "vm clone"):
+        dry_run_help = "show what the VM would get, without creating it"
+        option_group.add_argument("--dry-run", dest="_dry_run", action="store_true", help=dry_run_help)
+    if command["name"] == "storage pool add":
+        default_help = "make it the cluster's default pool for new VMs"
+        option_group.add_argument("--default", dest="_default", action="store_true", help=default_help)
     if command["name"] in (*HOST_RUNS, "vm suspend"):
         option_group.add_argument("--yes", dest="_yes", action="store_true", help="do not ask on a terminal")
     if command["name"] == "event list":

@@ -36,6 +36,7 @@ _HOST_RUN: Final[Steps] = {"run": "rolling.host_run:run"}
 _IMPORT: Final[Steps] = {"run": "transfer.imports:run"}
 _SCREENSHOT: Final[Steps] = {"show": "running.views:screenshot"}
 _NETWORK: Final[Steps] = {"add_notes": "running.views:network_warnings"}
+_NEW_VM: Final[Steps] = {"add_notes": "running.new_vms:note_summary"}
 _ONLY_EMPTY: Final[Steps] = {"refuse": "running.questions:refuse_contents"}
 
 # The keys are the released names.
@@ -80,18 +81,29 @@ STEPS: Final[dict[str, Steps]] = {
     "restore": {"prepare": "restore:prepare"},
     "storage disk delete": {"question": "running.questions:delete_disk"},
     "storage disk forget": {"question": "running.questions:forget_disk"},
-    **_each("storage pool", "add extend", {"prepare": "display.pool_disks:prepare"}),
+    "storage pool add": {"prepare": "display.pool_disks:prepare", "add_notes": "running.new_vms:offer_pool_as_default"},
+    "storage pool extend": {"prepare": "display.pool_disks:prepare"},
     **_each("update", "apply rollback resume", {"run": "rolling.update:run"}),
     "vm backup files": {"run": "backup_files:run"},
-    "vm backup restore": {"prepare": "running.questions:ask_only_to_replace", "preview": "running.questions:restore"},
+    "vm backup restore": {
+        "prepare": "running.questions:ask_only_to_replace",
+        "preview": "running.questions:restore",
+        "warn": "running.new_vms:preview_sentence",
+        **_NEW_VM,
+    },
     "vm backup restore-all": {"run": "running.runners:restore_all"},
     "vm backup screenshot": _SCREENSHOT,
     "vm backup verify": {"complete": "running.changes:with_restore_test"},
-    "vm clone": {"complete": "running.changes:with_target_name"},
+    "vm adopt": _NEW_VM,
+    "vm clone": {"run": "running.new_vms:preview_clone", **_NEW_VM, "complete": "running.changes:with_target_name"},
     "vm cloud-init get": {"show": "running.views:user_data"},
     "vm console": {"run": "running.runners:open_console"},
-    "vm convert": {"describe": "running.questions:describe_conversion"},
-    "vm create": {"prepare": "running.changes:check_size_of_plan"},
+    "vm convert": {"describe": "running.questions:describe_conversion", **_NEW_VM},
+    "vm create": {
+        "prepare": "running.changes:check_size_of_plan",
+        "run": "running.new_vms:preview_creation",
+        **_NEW_VM,
+    },
     "vm delete": {
         "include": "running.questions:include_power_off",
         "refuse": "running.questions:refuse_vm_deletion",
@@ -108,6 +120,7 @@ STEPS: Final[dict[str, Steps]] = {
     "vm import-host cancel": {"preview": "transfer.host_imports:unfinished"},
     "vm list": {"add_notes": "running.views:waiting_changes"},
     "vm migrate": {"complete": "running.changes:with_target_name"},
+    "vm placement": {"add_notes": "running.new_vms:note_preview"},
     "vm recover": {"prepare": "recovery:prepare"},
     "vm show": {"complete": "running.views:with_safety"},
     "vm snapshot revert": {"refuse": "running.questions:refuse_foreign_snapshot"},

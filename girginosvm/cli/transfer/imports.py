@@ -15,6 +15,7 @@ from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError, error_from_response, usage_error
+from girginosvm.cli.running import new_vms
 
 _MAX_DESCRIPTOR_BYTES: Final = 4 * 1024 * 1024
 # How an OVF and the descriptor of a VMDK name the files that belong to them.
@@ -54,7 +55,7 @@ def _start(invocation: Invocation, client: Client, console: Console) -> int:
         if not error.code.startswith(("import-source-", "image-")):
             _offer_upload(invocation, console)
         raise
-    return _conclude(invocation, _follow(invocation, started, client, console), console)
+    return _conclude(invocation, _follow(invocation, started, client, console), client, console)
 
 
 def _continue(invocation: Invocation, client: Client, console: Console) -> int:
@@ -68,7 +69,7 @@ def _continue(invocation: Invocation, client: Client, console: Console) -> int:
         invocation.values["host_key"], invocation.options._key = found["host_key"], None
         ask(invocation, found["source"], client, console)
         found = request()
-    return _conclude(invocation, found, console)
+    return _conclude(invocation, found, client, console)
 
 
 def _try(invocation: Invocation, client: Client, console: Console) -> int:
@@ -183,7 +184,9 @@ def _offer_upload(invocation: Invocation, console: Console) -> None:
 
 def _preview(invocation: Invocation, client: Client, console: Console) -> int:
     preview = client.send("POST", "/v1/import-previews", invocation.parameters, "").value
-    shown = _only([name for name in preview if name not in ("remarks", "refused", "kept")], preview, invocation)
+    shown = _only(
+        [name for name in preview if name not in ("remarks", "refused", "kept", "summary")], preview, invocation
+    )
     if invocation.is_table:
         kept = dict(preview.get("kept", {}))  # a node of 0.3.0 has none
         kept.pop("links", None)  # the remarks have them
@@ -195,6 +198,7 @@ def _preview(invocation: Invocation, client: Client, console: Console) -> int:
                 shown[name] = f"virtio if its drivers can be installed, otherwise {shown[name]}"
     console.print_result(shown, invocation)
     _print_remarks(preview, invocation, console)
+    new_vms.note_preview(invocation, client, console, preview)
     if preview["refused"]:
         raise error_from_response(409, preview["refused"])
     _offer_upload(invocation, console)
@@ -224,7 +228,7 @@ def _follow(invocation: Invocation, started: dict[str, Any], client: Client, con
     return dict(client.get(path).value)
 
 
-def _conclude(invocation: Invocation, found: dict[str, Any], console: Console) -> int:
+def _conclude(invocation: Invocation, found: dict[str, Any], client: Client, console: Console) -> int:
     name = full_name(found)
     hint = {
         "waiting": f"shut the source down, and run: {console.prog} vm import finish {name}",
@@ -240,6 +244,7 @@ def _conclude(invocation: Invocation, found: dict[str, Any], console: Console) -
     )
     _print_remarks(found, invocation, console)
     if invocation.is_table:
+        console.print_paragraphs(new_vms.current_notes(client, found["id"]))
         if found.get("expected_pause_s"):
             console.print_message(f"Expected pause: {pause_text([found])}.")
         console.print_message(f"Next: {hint}")

@@ -8,7 +8,6 @@ import msgspec
 
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_summary.queries import summary_of
-from girginosvm.features.transfer.adopted_conversion.commands import ConvertVm
 from girginosvm.features.transfer.vm_import.commands import FinishImport, StartImport
 from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.vm.adoption import AdoptVm
@@ -17,7 +16,8 @@ from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.http.backend import Result
 from girginosvm.state.reader import Reader
 
-NEW_VM_COMMANDS: Final = (CreateVm, CloneVm, StartImport, FinishImport, RestoreBackup, AdoptVm, ConvertVm)
+# A conversion is missing: its VM gets pool and networks only when the operation ends.
+NEW_VM_COMMANDS: Final = (CreateVm, CloneVm, StartImport, FinishImport, RestoreBackup, AdoptVm)
 
 
 def with_summary(reader: Reader, result: Result) -> Result:

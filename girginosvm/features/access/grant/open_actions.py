@@ -45,7 +45,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "ListVms": Open("foreign"),
     "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} tags firewall protect", reads_all=True),
     "ShowVmDefaults": Open("project plan network", reads_all=True),
-    "ShowVmSummary": Open(reads_all=True),
+    "ShowVmSummary": Open("clone pool", reads_all=True),
     "CreateVm": Open(f"{_SETTINGS} {_PLACE} firewall full_copy ssh_keys saved_keys password user_data start"),
     "CloneVm": Open("name snapshot start pool"),
     "ChangeVm": Open(f"{_SETTINGS} iso boot boot_disks delete_protection start_after"),

@@ -28,11 +28,13 @@ from girginosvm.features.backup.vm_restore.commands import DESPITE_DISKS
 from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan
 from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan
 from girginosvm.features.backup.vm_restore.request import Remark, as_remarks
+from girginosvm.features.backup.vm_summary.restores import summary_of_restore
 from girginosvm.features.cluster.chore.runner import Chore, Findings
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.network.network.leases import former
 from girginosvm.features.shared.timestamps import parse_time_ms, rfc3339
+from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -313,6 +315,7 @@ class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
     action: Action = "restore"
     remarks: list[Remark] = []
     hint: str = ""
+    summary: VmSummary | None = None
 
 
 class PlannedRestores(msgspec.Struct, frozen=True):
@@ -366,6 +369,7 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
                     hint=refusal.hint if refusal else "",
                     id=vm.id,
                     action=planned.action,
+                    summary=summary_of_restore(reader, new_vm) if isinstance(new_vm, NewVmPlan) else None,
                     remarks=as_remarks([*planned.remarks, *(each for each in remarks if each not in planned.remarks)]),
                 )
             )

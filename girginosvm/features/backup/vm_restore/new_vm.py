@@ -283,8 +283,8 @@ def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
     processors.store_settings(tx, vm, plan.processor)
     if spec.firewall is not None:
         firewalls.store(tx, vm, spec.firewall)
-    elif other := [new for nic, new in plan.networks.items() if new.name != nic.network and new.firewall != "open"]:
-        firewalls.apply_preset_to_new_vm(tx, vm, "auto", other[0].id)
+    elif other := plan.guarded_network:
+        firewalls.apply_preset_to_new_vm(tx, vm, "auto", other.id)
     for schedule in spec.schedules:
         insert_schedule(tx, vm, replace(schedule, id=tx.new_id()))
     if spec.guest_probe and (spec.nics or not spec.guest_probe.startswith("tcp:")):

@@ -85,6 +85,12 @@ class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
         return ProcessorSettings(cpu_model=self.spec.cpu_model, machine_type=self.spec.machine_type)
 
     @property
+    def guarded_network(self) -> Network | None:
+        """The first network that replaces one of the backup, and gives its preset to a VM without a firewall."""
+        others = (new for nic, new in self.networks.items() if new.name != nic.network and new.firewall != "open")
+        return next(others, None)
+
+    @property
     def demand(self) -> Demand | None:
         """The dedicated cores, if the VM has any."""
         return Demand(self.spec.vcpu, self.spec.memory_bytes) if self.spec.has_dedicated_cores else None

@@ -32,8 +32,10 @@ from girginosvm.features.backup.vm_restore.new_vm_plan import placement_inputs, 
 from girginosvm.features.backup.vm_restore.ownership import is_of_other_customer
 from girginosvm.features.backup.vm_restore.request import Remark, RestoreRequest, as_remarks
 from girginosvm.features.backup.vm_restore.service import damage_remarks, line_remarks
+from girginosvm.features.backup.vm_summary.restores import summary_of_restore
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.vm.vm.records import disks_of, find_vm
 from girginosvm.features.vm.vm.tasks import node_unreachable
@@ -63,6 +65,7 @@ class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     remarks: list[Remark] = []
     refused: str = ""
     other_customer: bool = False
+    summary: VmSummary | None = None
 
 
 @action(
@@ -152,6 +155,7 @@ def _new_vm(reader: Reader, backup: StoredBackup, request: RestoreRequest, previ
     nodes.require_placed(placement)
     return msgspec.structs.replace(
         preview,
+        summary=summary_of_restore(reader, plan, nodes.node_name(reader, placement.node)),
         result="recreated" if plan.returns else "copy",
         node=nodes.node_name(reader, placement.node),
         disks=_disks(plan.pools),

@@ -13,6 +13,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
 from girginosvm.features.backup.vm_restore.assignment import Assignment
+from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.storage.pool.records import Pool, find_pool_by_name
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.vm.options import VmOptions
@@ -72,6 +73,7 @@ class RestoreStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     remarks: list[Remark] = []
     warnings: tuple[str, ...] = ()
     warnings_said: tuple[Message, ...] = ()
+    summary: VmSummary | None = None
 
 
 def as_remarks(messages: Iterable[Message]) -> list[Remark]:

@@ -20,6 +20,7 @@ _BACKUPS: Final[dict[BackupSchedule, Message]] = {
     "weekly": phrase("backed up weekly"),
     "other": phrase("backed up on a schedule"),
 }
+_PROTECTION_FOLLOWS: Final = phrase("protected as soon as it has a standby node")
 _FIREWALLS: Final = {
     "open": phrase("all ports open"),
     "web": phrase("HTTP and HTTPS open"),
@@ -50,10 +51,10 @@ def summarize(
     preset = next((name for name, policy in PRESETS.items() if policy == firewall), "custom")
     accepts = _accepts_connections(firewall)
     parts = [
-        phrase("On {node}", node=node) if node else phrase("On no node"),
+        phrase("On {node}", node=node) if node else phrase("On a node that is not chosen yet"),
         *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
         phrase("on network {networks}", networks=" + ".join(networks)) if networks else phrase("on no managed network"),
-        phrase("protected") if is_protected else phrase("not protected yet") if protect else phrase("not protected"),
+        phrase("protected") if is_protected else _PROTECTION_FOLLOWS if protect else phrase("not protected"),
         _BACKUPS[schedule_of(policies)],
         _FIREWALLS[preset] if accepts else phrase("accepts no incoming connection"),
     ]

@@ -22,6 +22,7 @@ from girginosvm.features.transfer.host_import.requests import MAX_VMS, HostField
 from girginosvm.features.transfer.host_import.responses import HostVm, HostVms
 from girginosvm.features.transfer.host_import.selection import ChosenVm, select
 from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid_field, parse_map
+from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.handlers import CONNECT, sign_in
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
@@ -133,11 +134,13 @@ class _Scan:
             addresses=vm.addresses,
         )
         pool_map = _pairs_for(source.disk_storages, self._pools)
-        preview = preview_import(reader, source, choices, origin, pool_map, is_alone=False)
+        safety = Safety(request.firewall, request.protect)
+        preview = preview_import(reader, source, choices, origin, pool_map, safety=safety, is_alone=False)
         if preview.refused:
             return _Plan(replace(shown, state="refused", problem=preview.refused, preview=preview))
         pools = choose_pools(reader, source, pool_map, request.pool)
         command = CreateImport(choices=choices, origin=origin, source=source.for_log(), kept=kept, pools=pools)
+        command = replace(command, firewall=request.firewall, protect=request.protect)
         return _Plan(replace(shown, state="ready", preview=preview), command)
 
 

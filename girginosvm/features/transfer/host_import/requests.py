@@ -11,9 +11,11 @@ from girginosvm.features.transfer.host_import.responses import HostVms
 from girginosvm.features.transfer.vm_import.fields import (
     POOL_MAP_HELP,
     Entry,
+    Firewall,
     NetworkMap,
     OtherNetwork,
     OtherPool,
+    Protect,
     SignInFields,
 )
 from girginosvm.features.vm.defaults.resolver import Defaults
@@ -61,6 +63,8 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
             max_length=4 * MAX_VMS,
         ),
     ] = ()
+    firewall: Firewall = "auto"
+    protect: Protect = None
 
     def with_defaults(self, reader: Reader, actor: Actor) -> Self:
         return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, self.project).require("pool"))

@@ -33,7 +33,7 @@ def refuse_unprepared() -> NoReturn:
     audit="import VM {name}",
     response=OperationStarted,
     status=202,
-    levels=(3, 4),
+    levels=(3, 4, 5),
     positionals=("source",),
     examples=(
         "girginosvm vm import web.ova --name web01 --network lan --address 192.0.2.40",

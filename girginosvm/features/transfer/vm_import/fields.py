@@ -48,6 +48,11 @@ NetworkMap = Annotated[
 OtherPool = Annotated[
     str, field("Pool of all disks that are not mapped; empty: the default.", resource="pool", max_length=63)
 ]
+Firewall = Annotated[
+    Literal["auto", "open", "web", "db", "ssh-only", "locked"],
+    field("Preset of the firewall; auto: the default, or else that of the network."),
+]
+Protect = Annotated[bool | None, field("Restart the VM on another node if its host fails.")]
 POOL_MAP_HELP: Final = "STORAGE=POOL: put the disks of the source's storage or datastore STORAGE into POOL."
 
 
@@ -185,6 +190,8 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
         ),
     ] = ()
     pools: Annotated[tuple[Entry, ...], field(POOL_MAP_HELP, flag="map-pool", max_length=64, since=2)] = ()
+    firewall: Annotated[Firewall, field("", since=3)] = "auto"
+    protect: Annotated[Protect, field("", since=3)] = None
 
     def with_defaults(self, reader: Reader, actor: Actor) -> Self:
         return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, self.project).require("pool"))

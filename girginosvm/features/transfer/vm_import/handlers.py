@@ -22,6 +22,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import commands, local_files, requests
 from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
+from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
 from girginosvm.features.transfer.vm_import.plan import choose_pools
@@ -38,7 +39,10 @@ CONNECT: Final = "import.connect"
 
 async def _preview(context: NodeContext, request: requests.PreviewImport, actor: Actor) -> ImportPreview:
     source, origin, _ = await _describe(context, request, actor)
-    return await context.read(lambda reader: preview_import(reader, source, request.choices(), origin, request.pools))
+    safety = Safety(request.firewall, request.protect)
+    return await context.read(
+        lambda reader: preview_import(reader, source, request.choices(), origin, request.pools, safety=safety)
+    )
 
 
 async def _start(context: NodeContext, command: commands.StartImport, actor: Actor) -> CreateImport:
@@ -52,6 +56,8 @@ async def _start(context: NodeContext, command: commands.StartImport, actor: Act
         bandwidth_mib_s=command.bandwidth_mib_s,
         disks=command.disk_choice(),
         kept=source.kept,
+        firewall=command.firewall,
+        protect=command.protect,
         pools=await context.read(lambda reader: choose_pools(reader, source, command.pools, command.pool)),
     )
 

@@ -19,10 +19,12 @@ from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.leases import changes, macs
 from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.network.network.records import interfaces
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.image.windows_drivers import find_driver_iso
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces
 from girginosvm.features.transfer.vm_import.kept_settings import link_remarks, store_kept
 from girginosvm.features.transfer.vm_import.plan import Hardware, choose_node, default_processor
@@ -36,7 +38,13 @@ from girginosvm.state.tx import Tx
 
 
 def create_vm(
-    tx: Tx, source: SourceVm, choices: ImportChoices, hardware: Hardware, origin: ImportOrigin, kept: KeptSettings
+    tx: Tx,
+    source: SourceVm,
+    choices: ImportChoices,
+    hardware: Hardware,
+    origin: ImportOrigin,
+    kept: KeptSettings,
+    safety: Safety,
 ) -> tuple[Vm, list[Message]]:
     """Return the new VM, and the remarks about its interfaces."""
     check_project(tx, choices.project)
@@ -75,8 +83,8 @@ def create_vm(
     store_options(tx, vm, replace(hardware.options, second_iso=drivers))
     store_kept(tx, vm, kept, nics)
     processors.store_settings(tx, vm, default_processor(tx))
-    if guarded := [nic.network for nic in nics if nic.network.firewall != "open"]:
-        firewalls.apply_preset_to_new_vm(tx, vm, "auto", guarded[0].id)
+    firewalls.apply_preset_to_new_vm(tx, vm, safety.preset(tx, choices.project, nics), network="")
+    wishes.set_wish(tx, vm, is_on=safety.is_protected(tx, choices.project))
     return get_vm(tx, vm), [remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic))]
 
 

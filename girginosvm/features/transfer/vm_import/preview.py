@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -10,11 +11,15 @@ from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import ErrorInfo, Problem
 from girginosvm.features.backup.vm_restore.request import as_remarks
+from girginosvm.features.backup.vm_summary.backups import BackupSubject
+from girginosvm.features.backup.vm_summary.sentence import summarize
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.network.firewall.rules import PRESETS
 from girginosvm.features.network.network.reservations import reserved_in
 from girginosvm.features.network.network.service import check_requested_address
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces, source_nics
 from girginosvm.features.transfer.vm_import.kept_settings import link_remarks
 from girginosvm.features.transfer.vm_import.plan import Hardware, choose_node, choose_pools, plan_hardware
@@ -22,6 +27,8 @@ from girginosvm.features.transfer.vm_import.responses import ImportPreview, Plan
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.vm.rows import check_name_free
 from girginosvm.state.reader import Reader
+
+_AS_DEFAULTS: Final = Safety()
 
 
 def preview_import(
@@ -31,6 +38,7 @@ def preview_import(
     origin: ImportOrigin,
     pool_map: Sequence[str] = (),
     *,
+    safety: Safety = _AS_DEFAULTS,
     is_alone: bool = True,
 ) -> ImportPreview:
     """A preview that is refused still describes the source, so that the user can choose better."""
@@ -56,7 +64,19 @@ def preview_import(
         refused = ErrorInfo(problem.code, problem.detail, problem.detail_message)
     options = hardware.options
     of_nics = (remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic)))
+    disks = _disks(reader, source, hardware)
+    summary = summarize(
+        reader,
+        node=node,
+        pools=(disk.pool for disk in disks),
+        networks=(nic.network.name for nic in nics),
+        firewall=PRESETS[safety.preset(reader, choices.project, nics)],
+        protect=safety.is_protected(reader, choices.project),
+        is_protected=False,
+        backups=BackupSubject(choices.project, kept.tags),
+    )
     return ImportPreview(
+        summary=None if refused else summary,
         name=choices.name,
         source_name=source.name,
         platform=source.platform,
@@ -71,7 +91,7 @@ def preview_import(
         disk_bus=options.disk_bus,
         nic_model=options.nic_model,
         installs_drivers=hardware.installs_drivers,
-        disks=_disks(reader, source, hardware),
+        disks=disks,
         interfaces=_interfaces(source, nics),
         remarks=as_remarks((*hardware.remarks, *of_nics)),
         kept=kept,

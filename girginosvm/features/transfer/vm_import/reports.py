@@ -19,7 +19,8 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.cluster.operation.responses import OperationStarted
-from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportChoices
+from girginosvm.features.transfer.vm_import.fields import Bandwidth, Firewall, ImportChoices, Protect
+from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
 from girginosvm.features.transfer.vm_import.responses import Trial
@@ -45,7 +46,7 @@ def _is_first_version(tx: Tx) -> bool:
     audit="import a VM from {origin}",
     response=OperationStarted,
     status=202,
-    levels=(3, 4),
+    levels=(3, 4, 5),
 )
 class CreateImport(Command, frozen=True, kw_only=True):
     """`vm import` enters the log as this command. Quotas apply to it."""
@@ -58,13 +59,18 @@ class CreateImport(Command, frozen=True, kw_only=True):
     kept: Annotated[KeptSettings, field("The settings that the VM takes from the source.", since=2)] = KeptSettings()
     pools: Annotated[tuple[str, ...], field("The pool of each disk, unless all have the same.", since=2)] = ()
     wave_size: Annotated[int, field("How many imports from its host copy at a time; 0: any.", ge=0, since=2)] = 0
+    firewall: Annotated[Firewall, field("", since=3)] = "auto"
+    protect: Annotated[Protect, field("", since=3)] = None
 
     def needs_version(self) -> int:
+        if self.firewall != "auto" or self.protect is not None:
+            return 3
         return 2 if self.disks or self.pools or self.wave_size else 1
 
     def apply(self, tx: Tx) -> OperationStarted:
         hardware = plan_hardware(self.source, self.choices, self.pools, is_first_version=_is_first_version(tx))
-        vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept)
+        safety = Safety(self.firewall, self.protect)
+        vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept, safety)
         task = ImportTask(
             origin=self.origin,
             source=self.source,

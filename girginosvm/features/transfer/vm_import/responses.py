@@ -10,6 +10,7 @@ from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import Platform
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.features.backup.vm_restore.request import Remark
+from girginosvm.features.shared.vm_summary import VmSummary
 
 ImportState = Literal["copying", "waiting", "paused", "converting", "done", "failed", "cancelled"]
 TrialResult = Literal["running", "passed", "unconfirmed", "failed", "cancelled"]
@@ -112,3 +113,4 @@ class ImportPreview(msgspec.Struct, frozen=True, kw_only=True):
     remarks: list[Remark]
     kept: KeptSettings
     refused: ErrorInfo | None
+    summary: VmSummary | None = None

@@ -1,0 +1,14 @@
+// The sentence that says where a VM is, and whether it is protected, backed up and reachable.
+import { h } from "./components/dom.js";
+import { statusNote } from "./components/status_note.js";
+import { loadErrorTexts, loadTexts, t, translateMessage } from "./i18n.js";
+
+await Promise.all([loadTexts("vm_defaults"), loadErrorTexts()]); // the sentence consists of phrases
+
+/** The sentence of a `summary` of the API. It is a warning if the VM accepts no connection. */
+export function summaryLine(summary) {
+  if (!summary) return "";
+  const sentence = translateMessage(summary.said) ?? summary.says;
+  const content = summary.accepts_connections ? h("p", { class: "strong" }, sentence) : statusNote("attn", sentence, t("vm-summary.closed"));
+  return h("div", { class: "vm-sentence" }, content);
+}

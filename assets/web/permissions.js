@@ -57,6 +57,7 @@ const ADMIN_ACTIONS = [
   "alert.configure",
   "checklist.change",
   "safeguard.change",
+  "vm-defaults.change",
   "channel.read",
   "channel.change",
   "channel.test",

@@ -46,6 +46,48 @@ function planChoices(offers, options) {
   return [plans, locations];
 }
 
+const PRESETS = ["ssh-only", "web", "locked", "open"];
+
+/** The choice of incoming connections, and the sentence about the new VM. `update(form, changed)` follows the other fields. */
+function accessParts() {
+  const [choice, sentence] = [h("div", {}), h("div", { role: "status" })];
+  let [chosen, lastQuery, defaults] = [null, null, null];
+  function show(values) {
+    if (!defaults) return;
+    const hasKey = Boolean(values.ssh_keys?.trim()) || withSavedKeys(values).saved_keys.length > 0;
+    const preset = chosen ?? (hasKey && defaults.can_choose_firewall ? "ssh-only" : defaults.firewall);
+    const names = defaults.can_choose_firewall ? [...new Set([...PRESETS, defaults.firewall, preset])] : [preset];
+    const tiles = names.map((name) => ({ value: name, title: t(`incoming.${name}`) }));
+    const shown = [...choice.querySelectorAll("input")].map((input) => input.value);
+    if (`${shown}` !== `${names}`) choice.replaceChildren(choices(t("firewall.in"), "firewall", tiles, preset));
+    choice.querySelector(`[value="${preset}"]`).checked = true;
+    const text = t("create.summary", {
+      network: defaults.network,
+      protection: t(defaults.protect ? "create.protected" : "create.not-protected"),
+      backups: t(defaults.backup_schedule ? "create.backed-up" : "create.not-backed-up"),
+      incoming: t(`incoming.${preset}`),
+    });
+    sentence.replaceChildren(preset === "locked" ? statusNote("attn", text, t("incoming.locked.say")) : h("p", {}, text));
+  }
+  async function update(element, changed = null) {
+    if (changed?.name === "firewall") chosen = changed.value;
+    const read = () => Object.fromEntries(new FormData(element));
+    const { plan = "", network = "", project = "" } = read();
+    const query = String(new URLSearchParams({ plan, network, project }));
+    if (query !== lastQuery) {
+      lastQuery = query;
+      const answer = await get(`/v1/vm-defaults?${query}`).catch(() => null); // sending the form says what is wrong
+      if (query !== lastQuery) return;
+      defaults = answer;
+      if (!answer) [choice, sentence].forEach((part) => part.replaceChildren());
+    }
+    show(read());
+  }
+  // The default is left to the server, which may not allow a choice.
+  const withoutDefault = ({ firewall, ...values }) => (firewall === defaults?.firewall ? values : { ...values, firewall });
+  return { choice, sentence, update, withoutDefault };
+}
+
 async function create(values) {
   const { vm } = await change("POST", "/v1/vms", withSavedKeys(values), t("create.done", values));
   go(to("vms", vm));
@@ -58,8 +100,9 @@ function createForm([offers, quota, vpcs, keys]) {
   const plans = offers.plans.map((plan) => planOption(plan, quota));
   const isFull = plans.every((plan) => plan.obstacle);
   const userData = codeField(t("create.user-data"), "user_data", { rows: 6 }, t("create.user-data.say"));
-  return form(
-    create,
+  const access = accessParts();
+  const element = form(
+    (values) => create(access.withoutDefault(values)),
     isFull && statusNote("attn", t("create.full"), t("create.full.say"), supportLine()),
     card({ title: t("create.system") }, imageChoices(t("image"), "image", offers.images)),
     card({ title: t("create.size"), text: quotaLeftText(quota) }, planChoices(offers, plans)),
@@ -70,10 +113,15 @@ function createForm([offers, quota, vpcs, keys]) {
       networkChoices(offers, vpcs),
       keyFields(keys, t("create.ssh-keys.say")),
       firstPasswordField(t("create.password.say")),
+      access.choice,
       h("details", {}, h("summary", {}, t("create.advanced")), userData),
     ),
+    access.sentence,
     h("div", { class: "btns form-end" }, linkButton(t("cancel"), to("vms")), !isFull && submitButton(t("create.title"))),
   );
+  element.addEventListener("input", ({ target }) => access.update(element, target));
+  access.update(element);
+  return element;
 }
 
 export function createPage() {

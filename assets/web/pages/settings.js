@@ -16,6 +16,7 @@ import { factorButtons, factorText } from "./access/second_factor.js";
 import { defaultModelSection } from "./node/processors.js";
 import { retentionSection } from "./retention.js";
 import { rowButton, settingsTab } from "./settings_frame.js";
+import { clusterDefaults } from "./vm_defaults.js";
 
 const secret = (name, complete) => h("input", { class: "input", type: "password", name, autocomplete: complete });
 
@@ -115,7 +116,8 @@ const customersSection = () =>
 
 function generalSections() {
   const element = h("div", { class: "stack" });
-  const clusterSections = seesCluster() ? [defaultModelSection(), retentionSection(), caSection(), customersSection()] : [];
+  const defaults = seesCluster() ? clusterDefaults() : null;
+  const clusterSections = defaults ? [defaults.element, defaultModelSection(), retentionSection(), caSection(), customersSection()] : [];
   let account = null;
   let sessions = [];
   function load() {
@@ -130,7 +132,7 @@ function generalSections() {
   }
   draw(account, sessions);
   load();
-  return { element };
+  return { element, end: () => defaults?.end() };
 }
 
 /** The page. */

@@ -13,7 +13,7 @@ TERMINAL_ONLY: Final = {
     "vm import list": ("expected_pause_s",),
     "node list": ("cpu_percent", *_WAITS),
     "alert rule list": ("threshold_percent", "tag"),
-    "plan list": ("nested",),
+    "plan list": ("nested", "defaults"),
 }
 _HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")
 
@@ -46,7 +46,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "alert channel list": ("name", "kind", "target", "state", "last_delivery_at", "last_error_at", "last_error"),
     "alert channel deliveries": ("created_at", "state", "attempts", "title", "error", "id"),
-    "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", *_LIMITS, "nested"),
+    "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", *_LIMITS, "nested", "defaults"),
     "vm order list": ("name", "project", "extra_addresses", "extra_disk_gb", "extra_traffic_gb", "extra_backups"),
     "quota default show": ("resource", "limit"),
     "quota default set": ("resource", "limit"),

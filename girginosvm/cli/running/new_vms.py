@@ -61,7 +61,7 @@ def preview_creation(invocation: Invocation, client: Client, console: Console) -
     query = {name: value for name, value in invocation.parameters.items() if name in _PREVIEWED}
     preview = client.get("/v1/placement", query | {"tags": ",".join(query.get("tags", ())) or None}).value
     if not preview["node"]:
-        reasons = "; ".join(f"{reason['name']}: {reason['says']}" for reason in preview["reasons"])
+        reasons = "; ".join(f"{reason['node']} {reason['text']}".strip() for reason in preview["reasons"])
         raise error_from_response(409, {"code": preview["code"], "detail": f"no node can take the VM: {reasons}"})
     if "summary" in preview and not preview["summary"]["networks"]:
         detail = "the request names no network, and there is no default network"

@@ -12,6 +12,8 @@ function addressesCard(vm) {
   const consoleLink = mayChange(vm) && linkButton([icon("console"), t("console.open.do")], to("vms", vm.id, "console"));
   const addresses = vm.addresses.map((address) => [address.includes(":") ? "IPv6" : "IPv4", copyable(address)]);
   if (vm.ssh_command) addresses.push(["SSH", copyable(vm.ssh_command)]);
+  const firewallLink = h("a", { class: "link", href: to("vms", vm.id, "firewall") }, t(`incoming.${vm.firewall}`));
+  if (addresses.length) addresses.push([t("firewall.in"), firewallLink]);
   return card({ title: t("vm.addresses"), buttons: consoleLink }, addresses.length ? facts(addresses) : h("p", { class: "no-rows" }, t("vm.no-address")));
 }
 
@@ -26,6 +28,7 @@ const detailsCard = (vm) =>
       [t("location"), vm.location],
       [t("image"), vm.image],
       [t("project"), vm.project],
+      [t("vm.protected"), vm.protected && t("vm.protected.on")],
       [t("vm.created"), dateTime(vm.created_at)],
     ]),
   );
@@ -76,10 +79,15 @@ function trafficCard(traffic) {
 const throttledNote = (speed) =>
   speed > 0 && statusNote("attn", t("traffic.throttled"), t("traffic.throttled.say", { n: number(speed) }));
 
+const closedNote = (vm) =>
+  !vm.accepts_connections &&
+  statusNote("attn", t("vm.closed"), t("incoming.locked.say"), mayChange(vm) && linkButton(t("vm.closed.do"), to("vms", vm.id, "firewall")));
+
 export const overviewTab = (id) => ({
   load: () => get(`${vmPath(id)}/traffic`),
   draw: (traffic, vm) => [
     throttledNote(traffic.throttled_mbit_s),
+    closedNote(vm),
     h("div", { class: "columns" }, h("div", { class: "cards" }, addressesCard(vm), trafficCard(traffic)), h("div", { class: "cards" }, detailsCard(vm), includedCard(vm))),
   ],
 });

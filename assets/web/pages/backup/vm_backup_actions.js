@@ -51,9 +51,10 @@ function restoreRemarks(backup) {
     if (query === lastQuery) return;
     lastQuery = query;
     // What is wrong with the values is shown when they are sent.
-    const { remarks = [] } = await get(`${path(backup, "restore")}?${query}`).catch(() => ({}));
+    const { remarks = [], summary } = await get(`${path(backup, "restore")}?${query}`).catch(() => ({}));
+    const sentence = summary ? (await import("../../vm_summary.js")).summaryLine(summary) : "";
     if (query !== lastQuery) return;
-    element.replaceChildren(...remarks.map((remark) => h("span", {}, translateMessage(remark) ?? remark.says)));
+    element.replaceChildren(sentence, ...remarks.map((remark) => h("span", {}, translateMessage(remark) ?? remark.says)));
   }
   return { element, load };
 }

@@ -8,6 +8,7 @@ import { to } from "../../router.js";
 import { memberList } from "../access/grants.js";
 import { quotaSection } from "../usage/quota.js";
 import { usageSection } from "../usage/usage.js";
+import { projectDefaults } from "../vm_defaults.js";
 import { projectVms } from "./customer_vms.js";
 import { offerList } from "./offers.js";
 import { PROJECT_TABLES, projectFacts, projectMenu } from "./projects.js";
@@ -18,6 +19,7 @@ const SECTIONS = [
   (project) => quotaSection({ project: project.id }, project.name),
   (project) => mayList("/v1/offers") && offerList(project),
   (project) => mayList("/v1/usage") && usageSection({ project: project.id }, project.name),
+  projectDefaults,
   projectVms,
 ];
 

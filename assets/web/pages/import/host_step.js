@@ -67,8 +67,10 @@ function commonChoices(schema, vms) {
   const network = (name) => inGroup(t("import.networks"), "network", "import-network", { choices, labelText: name });
   const overrides = {
     ...Object.fromEntries(networks.map((name, n) => [`network${n}`, network(name)])),
-    pool: inGroup(t("import.pools"), "pool", "import-pool"),
+    pool: { "x-form": { group: t("import.pools"), hint: "import-pool", empty: "vm-defaults.pool" } },
     ...Object.fromEntries(storages.fields),
+    firewall: inGroup(t("import.networks"), "default-firewall", "firewall"),
+    protect: inGroup("place", "default-protection", "default-protection", { hasAutomatic: true, default: "" }),
     project: inGroup("place"),
     node: inGroup("place"),
     parallel: inGroup("place", "import-parallel"),

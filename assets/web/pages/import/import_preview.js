@@ -4,6 +4,7 @@ import { h } from "../../components/dom.js";
 import { dotted } from "../../components/lists/entry_lines.js";
 import { statusNote } from "../../components/status_note.js";
 import { bytes, errorText, number, t } from "../../i18n.js";
+import { summaryLine } from "../../vm_summary.js";
 import { remarkLines } from "./import_frame.js";
 
 function diskFact(disk) {
@@ -51,6 +52,7 @@ export function previewParts(preview) {
       keptFact(preview.kept),
       fact(t("field.node"), preview.node),
     ),
+    summaryLine(preview.summary),
     refused && statusNote("fault", t("import.refused"), errorText(refused)),
     remarks.length > 0 && statusNote("attn", t("import.remarks"), "", remarkLines(remarks)),
     preview.is_running && statusNote("work", t("import.runs"), t("import.runs.say")),

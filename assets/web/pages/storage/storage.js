@@ -18,6 +18,7 @@ import { overcommitPool, overcommitText } from "../node/overcommit.js";
 import { poolCapacity, withParts } from "../overview.js";
 import { diskUsagePage } from "./disk_usage.js";
 import { extendButton, isOnOwnDisks } from "./empty_disks.js";
+import { makeDefaultButton } from "../vm_defaults.js";
 import { failoverText, sharedButtons, sharedFacts, sharedNotes, sharedPlace, sharedSections, sharedState } from "./shared_pool.js";
 import { storageLinks } from "./storage_links.js";
 
@@ -211,6 +212,7 @@ function poolsPage(rest) {
       state: poolState,
       subtitle: (pool) => (isUnknown(pool) ? "" : t("pool.say", { free: freeOf(pool), all: capacityOf(pool) })),
       actions: (pool, visit) => [
+        makeDefaultButton(pool),
         ...(pool.shared ? sharedButtons(pool) : []),
         ...(isOnOwnDisks(pool) ? [extendButton(pool)] : []),
         ...(pool.kind === "lvm" ? [] : [overcommitButton(pool)]),

@@ -12,6 +12,7 @@ import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
 import { changeContents, orderList } from "../usage/order.js";
 import { changeVolume } from "../usage/traffic.js";
+import { changePlanDefaults, planDefaultsText } from "../vm_defaults.js";
 import { LIMITS, limitsText, sizeText } from "./plan_texts.js";
 import { changeButton, showFailure } from "./vm_dialog.js";
 
@@ -84,13 +85,14 @@ function planLine(plan, traffic) {
     h(
       "span",
       { class: "grow secondary" },
-      [sizeText(plan), disk, ...abilities, limitsText(plan), ...contentsTexts(plan)]
+      [sizeText(plan), disk, ...abilities, limitsText(plan), ...contentsTexts(plan), planDefaultsText(plan)]
         .filter(Boolean)
         .join(" · "),
       traffic.element(plan.name),
     ),
     changeButton(t("vm-set"), "plan.change", () => changePlan(plan), plan.name),
     changeButton(t("vm-plan.contents"), "plan.change", () => changeContents(plan), plan.name),
+    changeButton(t("vm-defaults.of-plan"), "plan.change", () => changePlanDefaults(plan), plan.name),
     changeButton(t("tab.traffic"), "plan.change", () => changeVolume(plan).catch(showFailure), plan.name),
     changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
   );

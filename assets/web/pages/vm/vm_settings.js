@@ -124,12 +124,29 @@ async function openSettings(vm) {
 
 export const changeSettings = (vm) => openSettings(vm).catch(showFailure);
 
+/** The sentence about what a clone would get: {element, load(values)}. A request that fails leaves it empty. */
+function cloneSummary(vm) {
+  const element = h("div", { role: "status" });
+  let lastQuery = null;
+  async function load({ node = "", pool = "" }) {
+    const query = String(new URLSearchParams({ clone: true, node, pool }));
+    if (query === lastQuery) return;
+    lastQuery = query;
+    const [summary, module] = await Promise.all([get(`${path(vm)}/summary?${query}`), import("../../vm_summary.js")]).catch(() => []);
+    if (query === lastQuery) element.replaceChildren(module?.summaryLine(summary) ?? "");
+  }
+  return { element, load };
+}
+
 /** `snapshot`: the name of the one to copy; without it, the present state. */
 export function cloneVm(vm, snapshot = "", isOfOtherCustomer = false) {
+  const summary = cloneSummary(vm);
   vmDialog(vm, "CloneVm", snapshot ? "clone-snapshot" : "clone", {
     words: { snapshot },
     fixed: snapshot ? { snapshot } : {},
+    details: [summary.element],
     formOptions: {
+      onChange: summary.load,
       without: isOfOtherCustomer ? ["snapshot"] : ["snapshot", "other_customer"],
       overrides: {
         name: described("name", "clone-name"),

@@ -48,8 +48,7 @@ def summarize(
     """
     pools, networks = tuple(dict.fromkeys(pools)), tuple(dict.fromkeys(networks))
     policies = selecting_policies(db, backups) if backups else []
-    preset = next((name for name, policy in PRESETS.items() if policy == firewall), "custom")
-    accepts = _accepts_connections(firewall)
+    preset, accepts = preset_name(firewall), accepts_connections(firewall)
     parts = [
         phrase("On {node}", node=node) if node else phrase("On a node that is not chosen yet"),
         *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
@@ -73,7 +72,12 @@ def summarize(
     )
 
 
-def _accepts_connections(policy: FirewallPolicy) -> bool:
-    """A security group counts as open: its rules can change."""
+def preset_name(policy: FirewallPolicy) -> str:
+    """Return the name of the preset that a firewall equals, or ``custom``."""
+    return next((name for name, preset in PRESETS.items() if preset == policy), "custom")
+
+
+def accepts_connections(policy: FirewallPolicy) -> bool:
+    """Return whether a firewall may let a connection in. Membership in a security group counts as such a rule."""
     has_rule = any(rule.direction == "in" and rule.action == "accept" for rule in policy.rules)
     return policy.default_in == "accept" or has_rule or bool(policy.groups)

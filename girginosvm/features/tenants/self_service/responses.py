@@ -144,7 +144,8 @@ class Extras(msgspec.Struct, frozen=True, kw_only=True):
 class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks and interfaces. ``plan_disk_gb``: the size to which its first disk may be enlarged.
     ``location``: empty if it has none, or runs elsewhere. ``included`` has its plan and its ``extras`` together.
-    ``self_service``: tenants may resize and delete it. ``ssh_command`` leads into it; empty if none is known to."""
+    ``self_service``: tenants may resize and delete it. ``ssh_command`` leads into it; empty if none is known to.
+    ``firewall``: the name of a preset, or custom. ``protected``: it restarts on another host if its own fails."""
 
     disks: list[Disk]
     interfaces: list[Interface]
@@ -155,6 +156,20 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     extras: Extras
     self_service: bool
     ssh_command: str = ""
+    firewall: str = "open"
+    accepts_connections: bool = True
+    protected: bool = False
+
+
+class NewVm(msgspec.Struct, frozen=True, kw_only=True):
+    """What a new VM gets. ``firewall``: its preset, unless the request names one. ``protect``: it is meant to restart
+    on another host if its own fails. ``backup_schedule``: how often the provider backs it up; empty: never."""
+
+    network: str
+    firewall: str
+    can_choose_firewall: bool
+    protect: bool
+    backup_schedule: str
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,8 +8,11 @@ import msgspec
 
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.backup.vm_summary.sentence import accepts_connections, preset_name
 from girginosvm.features.cluster.node.service import stale_nodes
+from girginosvm.features.network.firewall.records import NO_FIREWALL, find_firewall
 from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.replication.protection.service import is_protected
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.port_offer.service import find_offer
 from girginosvm.features.tenants.self_service.operations import running_operations
@@ -88,6 +91,7 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
         )
         for nic in sorted(interfaces_of(reader, vm), key=lambda nic: nic.n)
     ]
+    firewall = (find_firewall(reader, vm) or NO_FIREWALL).policy_at(reader.log_time_ms)
     return VmDetail(
         **_load_fields(reader, customer, [vm])[0],
         disks=[Disk(disk.n, disk.size_bytes // GIB) for disk in disks],
@@ -99,6 +103,9 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
         self_service=get_customer(reader, customer).self_service and not is_sold_by_provider(reader, vm),
         supports_snapshots=supports_snapshots(reader, vm),
         ssh_command=_ssh_command(reader, customer, vm),
+        firewall=preset_name(firewall),
+        accepts_connections=accepts_connections(firewall),
+        protected=is_protected(reader, vm),
     )
 
 

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, action
-from girginosvm.features.access.vm_defaults.records import shown_defaults
+from girginosvm.features.access.vm_defaults.records import stored_defaults
 from girginosvm.features.vm.hardware.plan_service import Plan, to_plan
 from girginosvm.features.vm.order.service import contents_of, policies_of
 from girginosvm.state.pagination import fetch_page
@@ -37,7 +37,7 @@ def _describe(reader: Reader, plan: Plan) -> Plan:
         **contents,
         nested=plan.nesting,
         backup_policies=policies_of(reader, plan.name),
-        defaults=shown_defaults(reader, "plan", plan.name),
+        defaults=stored_defaults(reader, "plan", plan.name),
     )
 
 

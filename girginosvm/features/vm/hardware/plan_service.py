@@ -29,7 +29,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     Only the list of plans has the other fields. ``snapshots`` and ``backups``: how many of them tenants can make of
     each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes.
     ``devices``: the mapping of each host device. ``backup_policies``: the enabled ones that select the plan.
-    ``defaults``: those for its new VMs; missing if it has none."""
+    ``defaults``: those for its new VMs."""
 
     name: str
     dedicated: bool

@@ -8,10 +8,12 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Invalid, NotFound
 from girginosvm.core.fields import Name, field
 from girginosvm.core.parsing.units import GIB
-from girginosvm.core.tenant_actions import TenantCommand
-from girginosvm.core.tenants import Tenant
+from girginosvm.core.tenant_actions import TenantCommand, TenantQuery, tenant_action
+from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.tenants.self_service import limits, ownership, request_cost
+from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies
+from girginosvm.features.network.network.records import Network
+from girginosvm.features.tenants.self_service import limits, ownership, request_cost, responses
 from girginosvm.features.tenants.self_service.routes.common import OwnProject, OwnVm, first_project, vm_change
 from girginosvm.features.tenants.self_service.routes.guest import FirstPassword
 from girginosvm.features.tenants.self_service.routes.networks import require_same_project
@@ -22,7 +24,9 @@ from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.vm.records import disks_of
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
+_Network = Annotated[str, field("An offered network, or a VPC; empty: the default.", resource="network", max_length=63)]
 _Plan = Annotated[str, field("An offered plan.", resource="plan", min_length=1, max_length=63)]
 
 
@@ -33,9 +37,7 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
     name: Annotated[Name, field("Name of the VM, and host name of the guest.")]
     plan: _Plan
     image: Annotated[str, field("An offered image.", resource="image", min_length=1, max_length=63)]
-    network: Annotated[
-        str, field("An offered network, or a VPC; empty: the default.", resource="network", max_length=63)
-    ] = ""
+    network: _Network = ""
     location: Annotated[str, field("One of the plan's locations; empty: any of them.", max_length=40)] = ""
     project: OwnProject = ""
     firewall: Annotated[
@@ -55,13 +57,7 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
         request_cost.require_self_service(reader, tenant.customer)
-        usable = ownership.usable_networks(reader, tenant.customer)
-        chosen = self.network or self._default_network(reader, tenant)
-        network = next((each for each in usable if chosen in ("", each.id)), None)
-        if network is None:
-            raise NotFound("network-missing", phrase("there is no such network"))
-        project = self.project or network.project or first_project(reader, tenant.customer)
-        require_same_project(network, project, "/network")
+        network, project = _network_and_project(reader, tenant, self)
         return CreateVm(
             name=self.name,
             project=project,
@@ -75,10 +71,49 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
             firewall=self.firewall,
         )
 
-    def _default_network(self, reader: Reader, tenant: Tenant) -> str:
-        project = self.project or first_project(reader, tenant.customer)
-        choice = Defaults(reader, project, self.plan, customer=tenant.customer).choose("network")
-        return "" if choice.source == "only-one" else choice.value  # the VPCs of its other projects count, too
+
+@tenant_action(
+    "GET /v1/vm-defaults", role=TenantRole.READER, summary="Show what a new VM gets", response=responses.NewVm
+)
+class ShowOwnVmDefaults(TenantQuery, frozen=True, kw_only=True):
+    """Use the same values as for creating the VM."""
+
+    plan: Annotated[str, field("An offered plan.", resource="plan", max_length=63)] = ""
+    network: _Network = ""
+    project: OwnProject = ""
+
+    def fetch(self, reader: Reader, tenant: Tenant) -> responses.NewVm:
+        network, project = _network_and_project(reader, tenant, self)
+        defaults = Defaults(reader, project, self.plan, customer=tenant.customer)
+        return responses.NewVm(
+            network=ownership.shown_name(network, tenant.customer),
+            firewall=defaults.firewall(network.id).value,
+            can_choose_firewall=_can_choose_firewall(reader),
+            protect=defaults.protection().value == "on",
+            backup_schedule=schedule_of(selecting_policies(reader, BackupSubject(project, plan=self.plan))),
+        )
+
+
+@since(level=5, before=lambda reader: False)
+def _can_choose_firewall(reader: Reader) -> bool:
+    return True
+
+
+def _network_and_project(
+    reader: Reader, tenant: Tenant, request: CreateOwnVm | ShowOwnVmDefaults
+) -> tuple[Network, str]:
+    """Without a default, the network is the first one of any of the customer's projects."""
+    project = request.project or first_project(reader, tenant.customer)
+    default = Defaults(reader, project, request.plan, customer=tenant.customer).choose("network")
+    chosen = request.network or ("" if default.source == "only-one" else default.value)
+    network = next(
+        (each for each in ownership.usable_networks(reader, tenant.customer) if chosen in ("", each.id)), None
+    )
+    if network is None:
+        raise NotFound("network-missing", phrase("there is no such network"))
+    project = request.project or network.project or project
+    require_same_project(network, project, "/network")
+    return network, project
 
 
 @vm_change("POST /v1/vms/{vm}/resize", "Give a VM another plan")
@@ -115,4 +150,4 @@ class DeleteOwnVm(TenantCommand, frozen=True, kw_only=True):
         return DestroyVm(vm=self.vm, purge=True, force=True)
 
 
-ACTIONS: Final = (CreateOwnVm, ResizeOwnVm, GrowOwnDisk, DeleteOwnVm)
+ACTIONS: Final = (CreateOwnVm, ShowOwnVmDefaults, ResizeOwnVm, GrowOwnDisk, DeleteOwnVm)

@@ -7,6 +7,7 @@ with the requests that they sent.
 
 import json
 import lzma
+import re
 import shlex
 
 import pytest
@@ -17,6 +18,8 @@ from tests.support.public_interface import REQUIRED, Interface, log_commands, pr
 from tests.support.released_files import GOLDEN
 
 RECORDED = sorted(path.name.removesuffix(".json.xz") for path in (GOLDEN / "interface").iterdir())
+# A request without a pool or a network gets the cluster's default, and an upgrade stores "default" as that.
+_FORMER_DEFAULT = re.compile(r'\.(pool|network):default="default" is gone$')
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +38,7 @@ def broken_promises(old: Interface, new: Interface) -> list[str]:
     for subject in old.keys() & new.keys():
         broken += [f"{subject}: {part} is gone" for part in old[subject] - new[subject] if not is_demand(part)]
         broken += [f"{subject}: {part} is new" for part in new[subject] - old[subject] if is_demand(part)]
-    return sorted(broken)
+    return sorted(line for line in broken if not _FORMER_DEFAULT.search(line))
 
 
 def is_demand(part: str) -> bool:

@@ -51,6 +51,7 @@ FURTHER: dict[str, dict[str, Any]] = {
     "ShowQuota": {"project": "shop"},
     "CreateVm": {"project": "shop"},
     "ForeseePlacement": {"project": "shop"},
+    "ShowVmDefaults": {"project": "shop"},
 }
 
 

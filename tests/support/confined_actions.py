@@ -130,6 +130,8 @@ ACTIONS: dict[str, Row] = {
     **_rows("ListExports ShowExport DownloadExport", differs=NO_COPIES),
     **_rows("ListBackupFiles DownloadBackupFile SerialOutput ShowRestoreTestScreenshot", differs=NO_FILES),
     "ForeseePlacement": Row({"project": "{project-name}"}, HIDES_CLUSTER),
+    "ShowVmSummary": Row(differs=HIDES_CLUSTER),
+    "ShowVmDefaults": Row({"project": "{project-name}"}, portal="/v1/vm-defaults"),
     "PreviewRestore": Row({"name": "copy"}, HIDES_CLUSTER),
     **_rows("ListPools ListDestinations ListBackupStatus ShowDeletionRules ListVmDevices", differs=HIDES_CLUSTER),
     **_rows("ListAlerts ListVmLoad ListVmMarks ShowVmAvailability", differs=HIDES_CLUSTER),

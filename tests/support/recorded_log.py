@@ -69,6 +69,7 @@ from tests.support.recorded_usage import record_usage
 from tests.support.recorded_users import record_users
 from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
+from tests.support.recorded_vm_defaults import record_vm_defaults
 from tests.support.recorded_vms import new_vm, record_unmanaged_vms, record_vms
 
 DAY_MS = 24 * 3600 * 1000
@@ -129,6 +130,7 @@ def record_log(engine: Engine) -> None:
         record_quorum_losses,
         record_checklist,
         record_grants,
+        record_vm_defaults,
         record_shared_pools,
         record_pool_disks,
         record_expiry,

@@ -48,6 +48,7 @@ def _nothing(c):
 def _create_vm(c):
     c.at_most(_MAX_VMS, "ListVms")
     fields = {"name": c.name("vm"), "image": c.image(), "network": c.network(), "pool": c.pool()}
+    fields |= c.one({}, {}, {}, {"pool": ""}, {"pool": "", "network": ""})
     if c.chance(0.15):
         fields["plan"] = c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name
     else:
@@ -58,6 +59,15 @@ def _create_vm(c):
         | c.one({}, {}, {"node": c.node()}, {"anti_affinity": "web"})
         | c.one({}, {}, {}, {}, {"protect": True})
         | c.one({}, {}, {}, {"firmware": "uefi"}, {"firmware": "uefi"}, {"firmware": "uefi", "tpm": True})
+    )
+
+
+def _defaults(c):
+    return c.one(
+        {"pool": c.pool()},
+        {"network": c.network()},
+        {"firewall": c.one("auto", "ssh-only", "locked")},
+        {"protection": c.one("auto", "on", "off")},
     )
 
 
@@ -332,6 +342,8 @@ COMMANDS = {
     "SetDefaultCpuModel": (0.5, lambda c: {"cpu_model": c.one("host", "westmere")}),
     "ResetDefaultCpuModel": (0.5, _nothing),
     "AddPlan": (0.5, lambda c: {"name": c.name(c.one("vds-", "vps-")), "vcpu": 1, "memory_mb": 1024}),
+    "ChangePlan": (0.5, lambda c: {"plan": c.item("ListPlans").name} | _defaults(c)),
+    "SetVmDefaults": (1, _defaults),
     "RemovePlan": (0.5, lambda c: {"plan": c.item("ListPlans", lambda plan: plan.name[-1].isdigit()).name}),
     "MigrateVm": (8, _migrate_vm),
     "MoveDisk": (3, _move_disk),

@@ -40,7 +40,6 @@ LEFT_OUT = {
     "it only sends deletions, as the walk does itself; see test_customer_end.py": {"customer_end"},
     "it is DeleteDisk at a given time; see test_ownership.py": {"ExpireDisks"},
     "few waits of a walk are long enough for it; see test_start_order.py": {"ReportStartWait"},
-    "it changes no VM, like RemovePlan followed by AddPlan": {"ChangePlan"},
     "it only records a download": {"backup_files", "RecordExportDownload"},
     "no walk lasts a day; see test_exports.py": {"ExpireExport"},
     "it adds and deletes images, as the walk does; see test_iso_files.py": {"ReportIsoFile"},

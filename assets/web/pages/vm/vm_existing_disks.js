@@ -16,7 +16,7 @@ async function convertVm(vm) {
   const changes = preview.changes.map((text, n) => ["right", "", translateMessage(preview.changes_said[n]) ?? text, ""]);
   const refusal = preview.refused && (translateMessage(preview.refused_said) ?? preview.refused);
   const overrides = {
-    pool: described("convert-pool"),
+    pool: { "x-form": { hint: "convert-pool", empty: "option.auto" } },
     networks: { "x-ref": undefined, ...described("convert-networks", "convert-networks") },
     addresses: described("convert-addresses", "convert-addresses"),
   };

@@ -11,8 +11,8 @@ final class Product
     public const OPTIONS = [
         'Plan' => ['Type' => 'text', 'SimpleMode' => true, 'Loader' => 'girginosvm_PlanNames'],
         'Image' => ['Type' => 'text', 'SimpleMode' => true, 'Loader' => 'girginosvm_ImageNames'],
-        'Network' => ['Type' => 'text', 'SimpleMode' => true, 'Default' => 'default'],
-        'Storage pool' => ['Type' => 'text', 'SimpleMode' => true, 'Default' => 'default'],
+        'Network' => ['Type' => 'text', 'SimpleMode' => true, 'Default' => ''],
+        'Storage pool' => ['Type' => 'text', 'SimpleMode' => true, 'Default' => ''],
         'Keep disks' => ['Type' => 'text', 'SimpleMode' => true, 'Default' => '7', 'Description' => 'days after the end'],
     ];
 
@@ -43,10 +43,9 @@ final class Product
         return [
             'plan' => $this->plan(),
             'image' => strtolower($this->chosen('configoptions', 'image')) ?: $this->option('Image'),
-            'network' => $this->option('Network'),
-            'pool' => $this->option('Storage pool'),
             'ssh_keys' => array_values(preg_grep('/^[^#]/', $keys)),
-        ] + array_filter($this->order());
+        ] + array_filter(['network' => $this->option('Network'), 'pool' => $this->option('Storage pool')], 'strlen')
+            + array_filter($this->order());
     }
 
     /** Returns the fields of the VM's order, for those configurable options that the product has. */

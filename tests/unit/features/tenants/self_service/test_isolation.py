@@ -76,6 +76,7 @@ CASES: dict[str, dict[str, Any]] = {
     "POST /v1/vms/{vm}/vpcs": VM | {"vpc": "$vpc"},
     "DELETE /v1/vms/{vm}/vpcs/{vpc}": VM | {"vpc": "$vpc"},
     "GET /v1/offers": {},
+    "GET /v1/vm-defaults": {"plan": "$plan", "network": "$network", "project": "$project"},
     "GET /v1/quota": {},
     "GET /v1/availability": {},
     "GET /v1/operations": VM,

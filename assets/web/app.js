@@ -2,6 +2,7 @@
 // A page is {element, crumbs()}, and may have {table, create, stay(name, rest), close(), end()}.
 import { servingCenter, startClusterUpdates, stopClusterUpdates, watchCluster } from "./cluster_state.js";
 import { h, loadIcons } from "./components/dom.js";
+import { ATTENTION_LISTS } from "./attention.js";
 import { applyStoredTheme, languageAndTheme } from "./components/frame/appearance.js";
 import { backupBanners } from "./components/frame/backup_banners.js";
 import { updateFailoverBanner } from "./components/frame/failover_banner.js";
@@ -24,7 +25,7 @@ import { signInPage } from "./pages/sign_in.js";
 import { currentPlace, go, to } from "./router.js";
 import { connect, disconnect, stream, watch, watchStream } from "./store.js";
 
-const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover", "protections", "decisions", "alerts", "firstCustomer"];
+const LISTS_SHOWN = [...ATTENTION_LISTS, "firstCustomer"];
 const ROLE_TABLES = ["access_grant", "user_group"];
 const RETRY_MS = 2000;
 const root = document.getElementById("root");

@@ -1,4 +1,14 @@
 // What needs an administrator's attention: for each item the reason and one thing to do. Reads rows, returns items.
+// An item may follow from the absence of its `nodes`, or of any node if it `needsAllNodes`; see `attention_causes.js`.
+import {
+  destinationItems,
+  failedDestination,
+  followsFrom,
+  RANKS,
+  runItems,
+  withConsequences,
+  withIncident,
+} from "./attention_causes.js";
 import {
   cluster,
   memberOf,
@@ -19,11 +29,14 @@ import { replicaNeedsAttention, replicasOf, replicaState, replicaText, takeoverT
 import { to } from "./router.js";
 import { loadState, rowsOf, stream } from "./store.js";
 
+/** The lists of the store that the items are made from. */
+export const ATTENTION_LISTS = `vms nodes pools images networks operations replicas failover protections decisions alerts
+  destinationStates hostRun update`.split(/\s+/);
 const RECENT_FAILURE_MS = 3_600_000;
 const RECENT_FAILOVER_MS = 86_400_000;
 const MAX_SEPARATE_VMS = 3;
 const VM_RULES = ["vm-down", "vm-crashed"];
-const ORDER = { fault: 0, attn: 1, unknown: 2 };
+const ORDER = { fault: 0, attn: 1, work: 2, unknown: 3 };
 const QUORUM_TEXTS = { quorum: "quorum.word", leader: "quorum.word.leader", part: "quorum.word.part" };
 
 /** For `tells` of an item: whether an alert has one of these rules and, if `ids` are given, is about one of them. */
@@ -39,6 +52,7 @@ const shownState = (vm) => statusText(vm.problem && vm.state !== "frozen" ? "fai
 
 function vmItem(vm) {
   const kind = vm.problem ? "fault" : statusKind(vm.state);
+  const failedAt = failedDestination(vm);
   const why =
     (vm.state === "frozen" && t("verdict.frozen.say")) ||
     (vm.problem && errorText(vm.problem)) ||
@@ -47,10 +61,12 @@ function vmItem(vm) {
   return {
     kind,
     title: t("need.vm", { name: vm.name, state: shownState(vm) }),
-    why,
+    why: failedAt ? "" : why,
+    failedAt,
     text: openText(vm.name),
     address: to("machines", vm.id),
     tells: alertsOf(VM_RULES, [vm.id]),
+    nodes: [vm.node],
   };
 }
 
@@ -73,6 +89,7 @@ function vmItems(vms) {
         title: t("need.vms", { n: number(group.length), state, names }),
         text: t("need.show"),
         address: `${to("machines")}?show=attention`,
+        nodes: group.map((vm) => vm.node),
         tells: alertsOf(VM_RULES, group.map((vm) => vm.id)),
       },
     ];
@@ -91,6 +108,7 @@ function poolItem(pool) {
       title: t("need.pool.waiting", { name: pool.name, n: number(waiting.length) }),
       why: waiting.slice(0, MAX_SEPARATE_VMS).join(", ") + (waiting.length > MAX_SEPARATE_VMS ? "…" : ""),
       tells: alertsOf(["pool-unavailable", "pool-full"], [pool.id]),
+      lostPool: pool.name,
       text: openText(pool.name),
       address,
     };
@@ -100,7 +118,9 @@ function poolItem(pool) {
       title: t(isUsedInPart(pool) ? "need.pool.part" : "need.pool", { name: pool.name }),
       why: causeText(pool.problem),
       tells: alertsOf(["pool-unavailable", "pool-unclaimed"], [pool.id]),
-      isIncident: pool.nodes.some((share) => share.problem && share.booked_bytes > 0),
+      lostPool: pool.name,
+      nodes: pool.nodes.filter((share) => share.problem).map((share) => share.node),
+      isPlannable: true,
       text: openText(pool.name),
       address,
     };
@@ -165,7 +185,12 @@ function clusterItems() {
         kind: "fault",
         title: t("need.away", { name: member.name }),
         tells: alertsOf(["node-unreachable"], [member.id]),
-        isIncident: count > 0,
+        rank: RANKS.incident,
+        lostNode: member.name,
+        nodes: [member.name],
+        isPlannable: true,
+        isOutage: true,
+        explains: followsFrom([member.name]),
         why: why.filter(Boolean).join(" "),
         text: takeoverText(member.name) ? t("need.show") : openText(member.name),
         address: takeoverText(member.name) ? replicasOf(member.name) : to("nodes", member.name),
@@ -177,13 +202,16 @@ function clusterItems() {
       kind: "attn",
       title: t("need.center", { name: center.name }),
       why: causeText(center.problem),
+      nodes: [center.name],
+      isPlannable: true,
       text,
       address,
     }));
+  const explains = followsFrom(unreachable.map((item) => item.lostNode));
   const parted = cluster.membership?.parted;
   return [
-    parted && { kind: "fault", title: t("need.parted"), why: t("need.parted.say", { names: parted }), text, address },
-    shut && { kind: "fault", title: shut, why: t("need.shut.say"), text, address, isIncident: true },
+    parted && { rank: RANKS.node, kind: "fault", title: t("need.parted"), why: t("need.parted.say", { names: parted }), text, address },
+    shut && { rank: RANKS.quorum, kind: "fault", title: shut, why: t("need.shut.say"), text, address, isOutage: true, explains },
     ...unreachable,
     ...centers,
   ];
@@ -256,6 +284,8 @@ function unprotectedItem() {
     text: t("need.show"),
     address: `${to("replicas")}?show=unprotected`,
     tells: alertsOf(["vm-unprotected"]),
+    needsAllNodes: true,
+    isPlannable: true,
   };
 }
 
@@ -274,24 +304,28 @@ function failoverItems() {
       text: t("need.failover.show"),
       address: to("replicas", "decisions", decisions[0].id),
       tells: alertsOf(["failover"]),
+      nodes: [node],
     };
   });
 }
 
-/** An operation that failed in the last hour, unless a later one on the same object exists. */
-function operationItem(operation, operations, listedVms) {
-  if (
-    operation.state !== "failed" ||
-    operation.problem?.code === "overtaken" ||
-    isCancelled(operation) ||
-    Date.now() - Date.parse(operation.finished_at) > RECENT_FAILURE_MS
-  )
-    return null;
-  if (
-    listedVms.has(operation.subject_id) ||
-    operations.some((other) => other.subject_id === operation.subject_id && other.created_at > operation.created_at)
-  )
-    return null;
+/** The operations that failed in the last hour, unless a later one on the same object exists. */
+function recentFailures() {
+  const operations = [...rowsOf("operations").values()];
+  const isRepeated = (one) => operations.some((other) => other.subject_id === one.subject_id && other.created_at > one.created_at);
+  return operations.filter(
+    (each) =>
+      each.state === "failed" &&
+      each.problem?.code !== "overtaken" &&
+      !isCancelled(each) &&
+      Date.now() - Date.parse(each.finished_at) <= RECENT_FAILURE_MS &&
+      !isRepeated(each),
+  );
+}
+
+/** If a backup destination is the cause, its own item says so in place of the error. */
+function operationItem(operation) {
+  const failedAt = failedDestination(operation);
   const [text, address] = isBatch(operation)
     ? [t("batch.show"), to("operations", operation.id)]
     : operation.noun === "vm" && rowsOf("vms").has(operation.subject_id)
@@ -300,7 +334,8 @@ function operationItem(operation, operations, listedVms) {
   return {
     kind: "attn",
     title: t("need.operation", { what: operationTitle(operation) }),
-    why: operation.problem ? errorText(operation.problem) : "",
+    why: operation.problem && !failedAt ? errorText(operation.problem) : "",
+    failedAt,
     text,
     address,
   };
@@ -325,24 +360,29 @@ function withAlerts(items) {
   const others = alerts.filter((alert) => !items.some((item) => item.tells?.(alert)));
   const rated = items.map((item) => {
     const kind = item.tells && alertSummary(alerts.filter(item.tells)).kind;
-    return kind && ORDER[kind] < ORDER[item.kind] ? { ...item, kind } : item;
+    return { ...item, isAlarming: kind === "fault", kind: kind && ORDER[kind] < ORDER[item.kind] ? kind : item.kind };
   });
   const { count, kind, rules } = alertSummary(others);
   if (!count) return rated;
-  const key = others.length < alerts.length ? "need.alerts.more" : count === "1" ? "need.alerts.one" : "need.alerts";
+  const key = others.length < alerts.length ? "need.alerts.more" : "need.alerts";
   const why = [rules.join(", "), !kind && t("need.alerts.handled")].filter(Boolean).join(" · ");
   return [...rated, { kind: kind || "unknown", title: t(key, { n: count }), why, text: t("need.show"), address: to("alerts") }];
 }
 
-/** All items, the worst first: {kind, title, why, text, address}. `halted`: why this node accepts no commands. */
+/**
+ * All items, the most urgent first: {kind, title, why, text, address, consequences}. An item that another one explains
+ * is among the `consequences` of that. `halted`: why this node accepts no commands.
+ */
 export function attentionItems(halted = "") {
   const vms = [...rowsOf("vms").values()];
-  const operations = [...rowsOf("operations").values()];
-  const bad = vms.filter(needsAttention);
+  const [bad, failures] = [vms.filter(needsAttention), recentFailures()];
+  const listed = new Set(bad.map((vm) => vm.id));
   const foreign = vms.filter((vm) => vm.ours === false).length;
   const lines = [
-    halted && { kind: "fault", title: t("need.halted"), why: halted, text: t("place.events"), address: to("events") },
+    halted && { rank: RANKS.node, kind: "fault", title: t("need.halted"), why: halted, text: t("place.events"), address: to("events") },
     ...clusterItems(),
+    ...runItems(),
+    ...destinationItems([...failures, ...bad]),
     emulationItem(),
     ...vmItems(bad),
     ...replicaItems(),
@@ -352,7 +392,7 @@ export function attentionItems(halted = "") {
     ...(seesCluster() ? [...rowsOf("pools").values()].map(poolItem) : []),
     ...[...rowsOf("images").values()].map(imageItem),
     ...[...rowsOf("networks").values()].map(networkItem),
-    ...operations.map((operation) => operationItem(operation, operations, new Set(bad.map((vm) => vm.id)))),
+    ...failures.filter((operation) => !listed.has(operation.subject_id)).map(operationItem),
     foreign > 0 && {
       kind: "unknown",
       title: t(foreign === 1 ? "need.foreign.one" : "need.foreign", { n: number(foreign) }),
@@ -361,7 +401,8 @@ export function attentionItems(halted = "") {
       address: `${to("machines")}?show=foreign`,
     },
   ];
-  return withAlerts(lines.filter(Boolean)).sort((a, b) => ORDER[a.kind] - ORDER[b.kind]);
+  const urgency = (item) => item.rank ?? ORDER[item.kind];
+  return withConsequences(withAlerts(withIncident(lines.filter(Boolean))).sort((a, b) => urgency(a) - urgency(b)));
 }
 
 /** The status of the cluster, the same on every page: {kind, word, cause}. The worst of what needs attention decides. */
@@ -372,7 +413,9 @@ export function overallStatus() {
   if (problem) return { kind: "fault", word: t(QUORUM_TEXTS[problem]), cause: quorumProblemText(problem) };
   if (cluster.membership && !cluster.membership.leader)
     return { kind: "work", word: t("quorum.word.election"), cause: t("quorum.no-leader") };
-  const [worst] = attentionItems(stream.halted).filter((item) => item.kind !== "unknown");
-  const state = { fault: "faulty", attn: "attention" }[worst?.kind] ?? "healthy";
+  const [worst] = attentionItems(stream.halted)
+    .filter((item) => item.kind !== "unknown")
+    .sort((a, b) => ORDER[a.kind] - ORDER[b.kind]);
+  const state = { fault: "faulty", attn: "attention", work: "working" }[worst?.kind] ?? "healthy";
   return { kind: statusKind(state), word: statusText(state), cause: worst?.title ?? t("over.calm") };
 }

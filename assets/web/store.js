@@ -74,13 +74,16 @@ const LISTS = {
   alerts: ["/v1/alerts", { fields: "id,rule,object,severity,state", sort: "severity", limit: "1000" }],
   firstCustomer: ["/v1/customers?limit=1&fields=id"],
   firstDestination: ["/v1/backup-destinations?limit=1&fields=id"],
+  destinationStates: ["/v1/backup-destinations", { fields: "id,name,state,failing_since,failing_only_on" }],
+  hostRun: ["/v1/host-run?brief=true"],
+  update: ["/v1/update"],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
   operations: ["/v1/operations", { sort: "-created_at", limit: String(NEWEST_ROWS) }],
   events: ["/v1/events", { sort: "-index", limit: String(NEWEST_ROWS) }],
 };
 // These answer with one object. It becomes the row `cluster`.
-const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState", "firstCustomer", "firstDestination"];
+const SINGLE_ROWS = ["failover", "hostRun", "update", "outages", "restored", "restoreState", "firstCustomer", "firstDestination"];
 // These answer with all their items, and take no query.
 const UNPAGED = ["numa", "modules"];
 const OFFERED_LISTS = ["plans", "images", "networks", "pools"];
@@ -165,8 +168,8 @@ const LISTS_BY_TABLE = {
   protection_wish: ["protections"],
   ha_vm: ["protections"],
   ha_decision: ["decisions", "protections"],
-  destination: ["firstDestination", "backups"],
-  destination_contact: ["backups", "backupStatus", "restored"],
+  destination: ["firstDestination", "destinationStates", "backups"],
+  destination_contact: ["destinationStates", "backups", "backupStatus", "restored"],
   vm_backup: ["backups", "backupStatus", "restored"],
   backup_run: ["backups", "backupStatus"],
   restore_test: ["backups"],
@@ -179,7 +182,7 @@ const LISTS_BY_TABLE = {
   placement_rule: ["protections"],
   placement_node: [],
   placement_member: [],
-  scan_result: ["restored", "backupStatus"],
+  scan_result: ["destinationStates", "restored", "backupStatus"],
   restore_test_status: [],
   vm_export: [],
   cluster_restore: ["restored", "restoreState"],
@@ -189,7 +192,10 @@ const LISTS_BY_TABLE = {
   alert_rule: [],
   alert_channel: [],
   storage_health: [],
-  update_run: [],
+  update_run: ["update"],
+  update_node: ["update"],
+  host_run: ["hostRun"],
+  selftest_run: ["hostRun"],
   operation: ["operations"],
   event: ["events"],
   user: ["users", "restored"],

@@ -46,7 +46,7 @@ class User(Clicks):
             self.type(self.page.locator(f"dialog [name={name}]"), text)
 
     def line(self, name: str) -> Locator:
-        return self.page.locator(f".checklist [data-line={name}]")
+        return self.page.locator(f"[data-line={name}]")
 
     def follow(self, name: str) -> None:
         """Press the button of a line."""
@@ -82,7 +82,7 @@ def sign_in(chromium: Browser, node: Node, errors: list[str]) -> Page:
     page.fill("[name=new-password]", PASSWORD)
     page.fill("[name=repeat-password]", PASSWORD)
     page.keyboard.press("Enter")
-    page.wait_for_selector(".checklist li")
+    page.wait_for_selector(".checklist-line")
     return page
 
 
@@ -173,11 +173,11 @@ def test_checklist_leads_from_an_empty_cluster_to_all_green_in_40_clicks(
     node.call("POST", "/v1/ha/disarm", {})
     user = User(page := sign_in(chromium, node, errors))
     with page.context, WebhookReceiver(tmp_path) as receiver, distribution_servers(tmp_path / "net") as servers:
-        expect(page.locator(".checklist li .name > a").first).to_have_text("Image")
+        expect(page.locator(".checklist-line .name > a").first).to_have_text("Image")
         servers.connect(node.root)
         create_first_vm(user)
         expect(user.line("backups")).to_have_attribute("data-state", "open")
-        expect(page.locator(".all-clear")).to_contain_text("but the checklist has open lines")
+        expect(user.line("backups").locator(".btn.primary")).to_be_visible()
         expect(page.locator(".all-clear .shape.ok")).to_have_count(0)
         set_up_backups(user, storage)
         save_key(user)
@@ -186,7 +186,7 @@ def test_checklist_leads_from_an_empty_cluster_to_all_green_in_40_clicks(
         protect_vms(user)
         add_second_factor(user)
         run_test(user, "acceptance-test")
-        expect(page.locator(".checklist summary")).to_have_text("OK: 8")
+        expect(page.locator(".checklist summary")).to_have_text("Checklist No line is open.")
         print(f"clicks to a green checklist: {len(user)}")
         assert len(user) <= MAX_CLICKS, user.done
         assert len(receiver.calls) >= len(nodes)
@@ -223,7 +223,7 @@ def test_line_is_dismissed_and_brought_back_and_policy_asks_for_a_destination(
         viewer.locator(".checklist summary").click()
         expect(viewer.locator("[data-line=alerts]")).to_contain_text(f"admin@example.org yok saydı: {MARKUP}")
         expect(viewer.locator("[data-line=failover]")).to_contain_text("Geçerli değil")
-        expect(viewer.locator(".checklist .btn")).to_have_count(0)
+        expect(viewer.locator(".checklist-line .btn")).to_have_count(0)
         narrow = open_panel("#/overview", look=LOOKS[1])
         narrow.locator("[data-line=first-vm]").scroll_into_view_if_needed()
         assert check(narrow, "checklist-390") == []
@@ -254,7 +254,9 @@ def test_overview_counts_only_the_alerts_that_no_item_tells(open_page: Any, daem
     page = open_page("#/overview")
     page.route("**/v1/alerts?*", lambda route: route.fulfill(json={"items": alerts, "next": ""}))
     page.reload()
-    expect(page.locator(".attention-list li", has_text="Further alerts: 1").locator("p")).to_have_text("disk-failed")
+    expect(page.locator(".attention-list li", has_text="1 more alert is active").locator("p")).to_have_text(
+        "disk-failed"
+    )
 
 
 def test_checklist_is_read_again_for_its_own_tables_and_otherwise_once_a_minute(open_page: Any, daemon: Any) -> None:

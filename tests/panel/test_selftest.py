@@ -17,7 +17,7 @@ from tests.support.panel_sessions import MARKUP, OpenPanel, add_users, panel_ses
 
 pytestmark = pytest.mark.web
 TEST_MS = 120_000
-LINE = ".checklist [data-line=acceptance-test]"
+LINE = "[data-line=acceptance-test]"
 
 
 @pytest.fixture

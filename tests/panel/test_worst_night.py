@@ -101,11 +101,11 @@ def test_three_vms_of_a_dead_host_run_again_within_five_clicks(cluster: Cluster,
     page = open_panel("#/overview")
     expect(page.get_by_role("link", name="Incident")).to_have_count(0)
     with dead_host(cluster, "n3", vms["mail"], vms["db"], vms["web"]):
-        expect(page.locator(".incident-banner")).to_contain_text(
-            "n3 is unreachable. VMs: 3 unknown", timeout=TIMEOUT_MS
+        expect(page.locator(".attention-list > li").first).to_contain_text(
+            re.compile("n3 is unreachable.*3 VMs are in an unknown state"), timeout=TIMEOUT_MS
         )
         violations = _check_other_ways_to_the_dialog(cluster, open_panel, vms["web"])
-        expect(page.locator(".attention-list").get_by_role("link", name="Next steps")).to_be_visible()
+        expect(page.locator("main .btn.primary")).to_have_text(["Open the incident"])
         clicks = Clicks(page)
         clicks.press("Open the incident")
         expect(line_of(page, "web")).to_contain_text(re.compile("Unknown, last known: running.*acme.*from its backup"))
@@ -127,9 +127,9 @@ def test_three_vms_of_a_dead_host_run_again_within_five_clicks(cluster: Cluster,
         for name, vm in vms.items():
             row = first.call("GET", f"/v1/vms/{vm}")
             assert (row["addresses"], power_of(cluster.nodes[row["node"]], vm)) == (addresses[name], "running")
-        expect(page.locator(".incident-counts")).to_have_text("3 restarted elsewhere")
+        expect(page.locator(".incident-counts")).to_have_text("3 VMs have restarted elsewhere")
     expect(page.locator(".incident .page-notes")).to_contain_text("The incident is over.", timeout=TIMEOUT_MS)
-    expect(page.locator(".entry-line", has_text="old disks are retained: 2")).to_contain_text("db, web")
+    expect(page.locator(".entry-line", has_text="old disks of 2 recovered VMs are retained")).to_contain_text("db, web")
     assert violations + check(page, "incident-over") == []
     resource_of(vms["mail"]).path.unlink()
 
@@ -176,7 +176,7 @@ def test_without_a_quorum_a_frozen_vm_is_named_and_the_rest_is_unknown(cluster: 
         cluster.nodes[name].pause()  # like hosts behind a failed switch, they leave each request unanswered
     with resource_of(shop).edit() as resource:
         resource.cut = True
-    expect(page.locator(".incident-banner")).to_contain_text("frozen", timeout=TIMEOUT_MS)
+    expect(page.locator(".attention-list > li").first).to_contain_text("frozen", timeout=TIMEOUT_MS)
     page.get_by_role("navigation").get_by_role("link", name="Incident").click()
     expect(line_of(page, "shop")).to_contain_text(re.compile("Frozen.*acme.*since .*Bring the quorum back"))
     expect(line_of(page, "far")).to_contain_text("Unknown, last known: running")

@@ -1,10 +1,13 @@
 // English texts of the checklist, and of the dialogs that it leads through. They are loaded with these.
 export default {
   "checklist.title": "Checklist",
-  "checklist.open": "{n} open",
-  "checklist.none-open": "nothing is open",
+  "checklist.open": "{n|1 line is|{n} lines are} open: {names}.",
+  "checklist.dismissed": "{n|1 line is|{n} lines are} dismissed.",
+  "checklist.rest": "{n|1 more line needs|{n} more lines need} nothing from you.",
+  "checklist.unknown": "The state of {n|1 line|{n} lines} is unknown: {names}.",
+  "checklist.running": "{n|1 line is|{n} lines are} under way: {names}.",
+  "checklist.none-open": "No line is open.",
   "checklist.failed": "It is not known what protects the cluster: {why}",
-  "checklist.calm": "Nothing is failing now, but the checklist has open lines: {n}",
   "checklist.dismissed-by": "Dismissed by {by}: {reason}",
   "checklist.state.ok": "OK",
   "checklist.state.open": "To do",

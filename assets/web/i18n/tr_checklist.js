@@ -1,10 +1,13 @@
 // Turkish texts of the checklist, and of the dialogs that it leads through. They are loaded with these.
 export default {
   "checklist.title": "Kontrol listesi",
-  "checklist.open": "{n} eksik",
-  "checklist.none-open": "eksik madde yok",
+  "checklist.open": "{n} madde eksik: {names}.",
+  "checklist.dismissed": "{n} madde yok sayıldı.",
+  "checklist.rest": "Diğer {n} madde için yapılacak bir şey yok.",
+  "checklist.unknown": "{n} maddenin durumu bilinmiyor: {names}.",
+  "checklist.running": "{n} madde sürüyor: {names}.",
+  "checklist.none-open": "Eksik madde yok.",
   "checklist.failed": "Kümeyi neyin koruduğu bilinmiyor: {why}",
-  "checklist.calm": "Şu an bir arıza yok, ancak kontrol listesinde {n} eksik madde var.",
   "checklist.dismissed-by": "{by} yok saydı: {reason}",
   "checklist.state.ok": "Tamam",
   "checklist.state.open": "Eksik",

@@ -88,7 +88,7 @@ export default {
   "incident.task.away.open": "Düğümleri aç",
   "incident.task.failback": "{n} sanal makine {node} düğümüne dönebilir",
   "incident.task.failback.say": "Sunucu geri geldi. Sanal makineler dönerken çalışmaya devam eder.",
-  "incident.task.failback.open": "Geri döndür…",
+  "incident.task.failback.open": "Geri devret…",
   "incident.task.move-back": "Kurtarılan {n} sanal makine {node} düğümüne geri taşınabilir",
   "incident.task.move-back.say": "Sunucu geri geldi. Sanal makineyi açıp oraya taşıyın; şu anki diskleri korunur.",
   "incident.task.move-back.open": "{name} sanal makinesini aç",

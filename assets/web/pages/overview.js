@@ -1,6 +1,6 @@
-// The overview: what needs attention, the checklist, the load of the cluster and of each node, free capacity, and the
-// events of the last hour.
-import { attentionItems } from "../attention.js";
+// The overview: one list of what needs attention, then the nodes, free capacity, the load, and the last hour's events.
+import { ATTENTION_LISTS, attentionItems } from "../attention.js";
+import { RANKS, watchIncident } from "../attention_causes.js";
 import { watchCluster } from "../cluster_state.js";
 import { capacity, capacityBar, memoryCapacity, vcpuCapacity } from "../components/capacity.js";
 import { replaceKeepingFocus } from "../components/detail_panel.js";
@@ -12,61 +12,59 @@ import { watchHostLoad, watchLoad } from "../host_load.js";
 import { bytes, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { loadState, rowsOf, stream, watch, watchStream } from "../store.js";
-import { checklistSection } from "./checklist/checklist.js";
+import { watchChecklist } from "./checklist/checklist.js";
 import { busiestSection, clusterGraphs, isReachable, nodesSection, sectionHead } from "./overview_load.js";
 
 const RECENT_MS = 3_600_000;
 const BUSIEST_VMS = 5;
 const MAX_EVENTS = 12;
 const MAX_ATTENTION_ITEMS = 20;
-const KINDS = [
-  "vms",
-  "nodes",
-  "pools",
-  "images",
-  "networks",
-  "operations",
-  "events",
-  "failover",
-  "protections",
-  "decisions",
-  "alerts",
-];
+const MAX_CONSEQUENCES = 6;
 
 const rowsIn = (kind) => [...rowsOf(kind).values()];
+const moreLine = (n) => n > 0 && h("li", { class: "muted more" }, t("squares.more", { n: number(n) }));
 
 /** It is green only if the checklist is known to have no open line. */
-const allClear = (open) =>
-  h("p", { class: "all-clear" }, shape(open === 0 ? "ok" : "stop"), open ? t("checklist.calm", { n: number(open) }) : t("over.calm"));
+const allClear = (open) => h("p", { class: "all-clear" }, shape(open === 0 ? "ok" : "stop"), t("over.calm"));
 
-function attentionSection(openLines) {
-  const lines = attentionItems(stream.halted);
+/** The one list: what fails or runs, then the open lines of the checklist, then remarks. Its first step is blue. */
+function attentionSection(checklist) {
+  const items = attentionItems(stream.halted);
+  const listed = items.slice(0, MAX_ATTENTION_ITEMS);
+  const [urgent, remarks] = [false, true].map((isRemark) => listed.filter((item) => (item.kind === "unknown") === isRemark));
+  const isBusy = items.some((item) => item.isOutage || item.rank === RANKS.run);
+  const { rows, fold } = checklist.content({ isBusy, hasNextStep: !urgent.length });
+  const line = (item) => attentionLine(item, item === urgent[0]);
   return h(
     "section",
-    { class: "section" },
-    sectionHead(t("over.needs"), lines.length ? number(lines.length) : ""),
-    lines.length
-      ? h(
-          "ul",
-          { class: "attention-list" },
-          lines.slice(0, MAX_ATTENTION_ITEMS).map(attentionLine),
-          lines.length > MAX_ATTENTION_ITEMS &&
-            h("li", { class: "muted" }, t("squares.more", { n: number(lines.length - MAX_ATTENTION_ITEMS) })),
-        )
-      : allClear(openLines),
+    { class: "section next-steps" },
+    sectionHead(t("over.needs")),
+    !items.length && allClear(checklist.openCount()),
+    items.length + rows.length > 0 &&
+      h("ul", { class: "attention-list" }, urgent.map(line), moreLine(items.length - listed.length), rows, remarks.map(line)),
+    fold,
   );
 }
 
-function attentionLine({ kind, title, why, text, address, isIncident }) {
-  const steps = isIncident && [" ", h("a", { class: "link", href: to("incident") }, t("need.steps"))];
+function attentionLine({ kind, title, why, text, address, consequences }, isNext) {
   return h(
     "li",
     {},
     shape(kind),
-    h("div", {}, h("b", { class: "strong" }, title), h("p", { class: "secondary" }, why, steps)),
-    h("a", { class: "btn compact", href: address }, text),
+    h("div", {}, h("b", { class: "strong" }, title), why && h("p", { class: "secondary" }, why)),
+    h("a", { class: `btn compact${isNext ? " primary" : ""}`, href: address }, text),
+    consequences.length > 0 &&
+      h(
+        "ul",
+        { class: "consequences", "aria-label": t("need.consequences") },
+        consequences.slice(0, MAX_CONSEQUENCES).map(consequenceLine),
+        moreLine(consequences.length - MAX_CONSEQUENCES),
+      ),
   );
 }
+
+const consequenceLine = ({ title, why, address }) =>
+  h("li", {}, h("a", { class: "link", href: address }, title), why && h("span", { class: "secondary" }, ` · ${why}`));
 
 /** A pool without its part on other nodes than these. */
 const poolOn = (pool, nodes) =>
@@ -160,7 +158,7 @@ function eventsSection() {
 function fingerprintOf(box) {
   const copy = box.cloneNode(true);
   copy.querySelectorAll("time").forEach((element) => element.remove());
-  const shapes = [...copy.querySelectorAll(".vm-square, .shape")];
+  const shapes = [...copy.querySelectorAll(".vm-square, .shape, .btn")];
   return [copy.textContent, ...shapes.map((shape) => shape.getAttribute("class"))].join();
 }
 
@@ -182,7 +180,7 @@ export function overviewPage() {
   const head = part({ class: "head" });
   const [attention, nodes, busiest, room, events] = Array.from({ length: 5 }, () => part());
   const body = h("div", { class: "stack" }, h("p", { class: "secondary" }, t("loading")));
-  const checklist = checklistSection(() => drawSoon());
+  const checklist = watchChecklist(() => drawSoon());
   let [graphs, frame] = [null, 0];
   let vmLoads; // undefined until the first answer
   let isPointing = false;
@@ -197,11 +195,10 @@ export function overviewPage() {
     if (!isLoaded) return;
     if (!graphs) {
       graphs = clusterGraphs();
-      const halves = h("div", { class: "halves" }, busiest.element, room.element);
-      const top = [attention.element, checklist.element];
-      body.replaceChildren(...top, graphs.element, nodes.element, halves, events.element);
+      const halves = h("div", { class: "halves" }, room.element, busiest.element);
+      body.replaceChildren(attention.element, nodes.element, halves, graphs.element, events.element);
     }
-    attention.show(attentionSection(checklist.openCount()));
+    attention.show(attentionSection(checklist));
     nodes.show(nodesSection());
     // Their order changes often, and nothing may move under the pointer.
     if (!isPointing) busiest.show(vms.length > 0 && busiestSection(vmLoads));
@@ -222,7 +219,8 @@ export function overviewPage() {
       vmLoads = answer;
       drawSoon();
     }),
-    ...KINDS.map((kind) => watch(kind, drawSoon)),
+    watchIncident(drawSoon),
+    ...[...ATTENTION_LISTS, "events"].map((kind) => watch(kind, drawSoon)),
     watchStream((type) => type === "connection" && drawSoon()),
   ];
   draw();

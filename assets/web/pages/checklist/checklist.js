@@ -1,6 +1,5 @@
 // The checklist on the overview: what protects the cluster now, and a button for each next step. The server judges.
 import { quorumProblem, watchCluster } from "../../cluster_state.js";
-import { replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h, shape } from "../../components/dom.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
@@ -11,7 +10,6 @@ import { lazyModule } from "../../lazy_modules.js";
 import { isAllowed, mayOpenForm } from "../../permissions.js";
 import { to } from "../../router.js";
 import { stream, watchStream } from "../../store.js";
-import { sectionHead } from "../overview_load.js";
 
 await loadTexts("checklist");
 
@@ -23,10 +21,11 @@ const OWN_TABLES = new Set(
   `checklist_dismissal destination scan_result backup_policy center_backup backup_key backup_key_hold backup_key_rule
   restore_test restore_test_status cluster_restore rehearsal deletion_rules alert_channel alert_rule alert_silence member
   node_away module module_key ha_policy ha_vm replica_set replica_found user second_factor selftest_run strict_contracts
-  default_quota safeguard safeguard_default destination_contact`.split(/\s+/),
+  default_quota safeguard safeguard_default destination_contact host_run ha_decision vm_recovered`.split(/\s+/),
 );
 // These count only while there is no VM.
 const FIRST_STEP_TABLES = new Set(["image", "network", "network_problem", "vm"]);
+const GREEN_KEY = "girginosvm.checklist-was-green";
 const REFRESH_MS = 60_000;
 const SHAPES = { ok: "ok", open: "attn", running: "work", "not-applicable": "stop", dismissed: "stop" };
 const OPEN_STATES = ["open", "running", "unknown"];
@@ -129,7 +128,7 @@ function row(line, isNext) {
   const href = addressOf(line.step === "switch-on-safeguard" ? ["settings/safeguards"] : PAGES[name]);
   return h(
     "li",
-    { "data-line": name, "data-state": state },
+    { class: "checklist-line", "data-line": name, "data-state": state },
     shape(SHAPES[state] ?? "unknown"),
     h(
       "div",
@@ -142,7 +141,6 @@ function row(line, isNext) {
       ),
       h("p", { class: "secondary says" }, sentenceOf(line)),
       dismissal && h("p", { class: "muted" }, t("checklist.dismissed-by", dismissal), " · ", time(dismissal.at)),
-      line.next && isOpen(line) && h("code", { class: "muted" }, line.next),
     ),
     h("div", { class: "btns" }, state !== "dismissed" && stepButton(line, isNext), dismissButton(line)),
   );
@@ -154,30 +152,58 @@ const asKnownNow = (line) =>
     ? { ...line, state: "unknown", code: stream.disconnectedAt > 0 ? "disconnected" : "cut-off", values: {} }
     : line;
 
-/** The open lines and the first steps are shown; the others are folded. */
-function content(lines, fold) {
-  const isShown = (line) => isOpen(line) || FIRST_STEPS.includes(line.name);
-  const [shown, folded] = [lines.filter(isShown), lines.filter((line) => !isShown(line))];
-  const next = shown.find((line) => line.state === "open" && line.step);
-  const list = (some) => some.length > 0 && h("ul", { class: "checklist-lines" }, some.map((line) => row(line, line === next)));
-  const counts = [...Map.groupBy(folded, (line) => line.state)].map(([state, { length }]) =>
-    h("span", { class: "state" }, shape(SHAPES[state]), `${t(`checklist.state.${state}`)}: ${number(length)}`),
-  );
-  const open = lines.filter(isOpen).length;
-  const ontoggle = ({ target }) => (fold.isOpen = target.open);
-  return [
-    sectionHead(t("checklist.title"), open ? t("checklist.open", { n: number(open) }) : t("checklist.none-open")),
-    list(shown),
-    folded.length > 0 && h("details", { open: fold.isOpen, ontoggle }, h("summary", {}, counts), list(folded)),
-  ].filter(Boolean);
+/** Whether this browser has seen the checklist of a cluster with VMs without an open line. */
+function hasBeenGreen(lines) {
+  const isNew = lines.some((line) => FIRST_STEPS.includes(line.name));
+  const isGreen = !isNew && !lines.some(isOpen);
+  try {
+    if (isGreen) localStorage.setItem(GREEN_KEY, "true");
+    return !isNew && localStorage.getItem(GREEN_KEY) !== null;
+  } catch {
+    return isGreen; /* a private window stores nothing */
+  }
+}
+
+/** The one line for the `folded` lines, which names those that are open. */
+function summary(folded, hasOthers) {
+  const [open, running, unknown] = OPEN_STATES.map((state) => folded.filter((line) => line.state === state));
+  const named = (key, lines) => t(key, { n: number(lines.length), names: lines.map(titleOf).join(", ") });
+  const dismissed = folded.filter((line) => line.state === "dismissed").length;
+  const says = [
+    open.length > 0 && named("checklist.open", open),
+    running.length > 0 && named("checklist.running", running),
+    unknown.length > 0 && named("checklist.unknown", unknown),
+    !folded.some(isOpen) && t(hasOthers ? "checklist.rest" : "checklist.none-open", { n: number(folded.length) }),
+    dismissed > 0 && t("checklist.dismissed", { n: number(dismissed) }),
+  ];
+  const kind = open.length ? "attn" : unknown.length ? "unknown" : running.length ? "work" : hasOthers ? "stop" : "ok";
+  return h("summary", {}, shape(kind), h("b", { class: "strong" }, t("checklist.title")), " ", says.filter(Boolean).join(" "));
 }
 
 /**
- * The section: {element, openCount(), end()}. `openCount()` is null while the list is not known, and `changed()` is
- * called when it may have changed.
+ * The checklist's part of the overview's list: {rows, fold}. The open lines and the first steps are rows until the
+ * checklist has been green. With `isBusy`, during an incident or a run on the hosts, all lines are folded. With
+ * `hasNextStep`, its first button is the blue one.
  */
-export function checklistSection(changed) {
-  const element = h("section", { class: "section checklist" });
+function content(lines, fold, { isBusy, hasNextStep }) {
+  const isFolded = hasBeenGreen(lines) || isBusy;
+  const isShown = (line) => !isFolded && (isOpen(line) || FIRST_STEPS.includes(line.name));
+  const [shown, folded] = [lines.filter(isShown), lines.filter((line) => !isShown(line))];
+  const next = hasNextStep && lines.find((line) => line.state === "open" && line.step);
+  const rows = (some) => some.map((line) => row(line, line === next));
+  const ontoggle = ({ target }) => (fold.isOpen = target.open);
+  const list = h("ul", { class: "checklist-lines" }, rows(folded.toSorted((a, b) => isOpen(b) - isOpen(a))));
+  return {
+    rows: rows(shown),
+    fold: folded.length > 0 && h("details", { class: "checklist", open: fold.isOpen, ontoggle }, summary(folded, shown.length > 0), list),
+  };
+}
+
+/**
+ * Follow the checklist: {content(situation), openCount(), end()}. `openCount()` is null while the list is not known,
+ * and `changed()` is called when it has changed.
+ */
+export function watchChecklist(changed) {
   const fold = { isOpen: false };
   let [answer, lines, drawn] = [null, null, ""];
   let [isBusy, isOutdated, hasEnded] = [false, false, false];
@@ -186,12 +212,10 @@ export function checklistSection(changed) {
     if (!answer || hasEnded) return;
     lines = answer.checklist?.map(asKnownNow) ?? null;
     const fingerprint = JSON.stringify(lines ?? answer.message);
-    if (fingerprint === drawn) return;
+    if (fingerprint !== drawn) changed();
     drawn = fingerprint;
-    const failure = () => h("p", { class: "all-clear" }, shape("unknown"), t("checklist.failed", { why: answer.message }));
-    replaceKeepingFocus(element, lines ? content(lines, fold) : [sectionHead(t("checklist.title")), failure()]);
-    changed();
   }
+  const failure = () => h("p", { class: "checklist all-clear" }, shape("unknown"), t("checklist.failed", { why: answer.message }));
   async function load() {
     isOutdated = isBusy;
     if (isBusy || hasEnded) return;
@@ -221,7 +245,7 @@ export function checklistSection(changed) {
   ];
   load();
   return {
-    element,
+    content: (situation) => (lines ? content(lines, fold, situation) : { rows: [], fold: answer && failure() }),
     openCount: () => lines?.filter(isOpen).length ?? null,
     end() {
       hasEnded = true;

@@ -1,7 +1,8 @@
-// The banner above every page during an incident, and its entry in the navigation.
+// The banner above the pages during an incident, its item on the overview, and its entry in the navigation.
+import { setIncident } from "../../attention_causes.js";
 import { h, icon, shape } from "../../components/dom.js";
 import { get } from "../../http.js";
-import { number, t } from "../../i18n.js";
+import { number, t, timeOfDay } from "../../i18n.js";
 import { currentPlace, to } from "../../router.js";
 import { stream } from "../../store.js";
 import { pauseAfter } from "./polling.js";
@@ -9,6 +10,7 @@ import { causesText, countTexts, isUrgent } from "./texts.js";
 
 // What has been no incident for a minute, such as a node in maintenance, is asked about less often.
 const [SETTLED_MS, SLOW_POLL_MS] = [60_000, 20_000];
+const MAX_CUSTOMERS = 3;
 
 // By the container of the banner, which is new after each sign-in.
 const watches = new WeakMap();
@@ -18,6 +20,7 @@ export function updateNotice(container, sidebar, signs) {
   if (!watches.has(container)) watches.set(container, { incident: null, signs: "", changedAt: 0, askedAt: 0, pauseMs: 0 });
   const watch = watches.get(container);
   const draw = () => {
+    setIncident(watch.incident?.state === "active" && stream.live ? summaryOf(watch.incident) : null);
     drawBanner(container, watch.incident);
     drawEntries(sidebar, watch);
   };
@@ -36,10 +39,26 @@ async function ask(watch) {
   Object.assign(watch, { isAsking: false, askedAt: Date.now(), pauseMs: pauseAfter(startedAt) });
 }
 
+/** What the overview says of an incident. */
+function summaryOf(incident) {
+  const { causes, customers, more_customers: unlisted } = incident;
+  const namesOf = (isPool) => causes.filter((cause) => (cause.kind === "pool") === isPool).map((cause) => cause.name);
+  const counts = countTexts(incident).map(([, text]) => text);
+  const names = customers.slice(0, MAX_CUSTOMERS).map((customer) => customer.name).join(", ");
+  const n = customers.length + unlisted;
+  const why = [
+    incident.since && t("incident.began", { time: timeOfDay(Date.parse(incident.since)) }),
+    counts.length > 0 && `${counts.join(", ")}.`,
+    n > 0 && t("incident.affects", { n: number(n), names: n > MAX_CUSTOMERS ? `${names}…` : names }),
+  ];
+  const kind = isUrgent(incident) ? "fault" : "attn";
+  return { kind, title: causesText(incident), why: why.filter(Boolean).join(" "), nodes: namesOf(false), pools: namesOf(true) };
+}
+
 const isOnPage = () => currentPlace().path[0] === "incident";
 
 function drawBanner(container, incident) {
-  const isShown = incident?.state === "active" && stream.live && !isOnPage();
+  const isShown = incident?.state === "active" && stream.live && !["incident", "overview", undefined].includes(currentPlace().path[0]);
   const counts = isShown ? countTexts(incident).map(([, text]) => text).join(", ") : "";
   // Without a quorum, the banner above this one has the cause.
   const title = isShown && (incident.quorum ? causesText(incident) : t("incident.banner"));

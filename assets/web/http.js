@@ -102,7 +102,7 @@ export const hasNoIdempotencyKey = (path, method = "") =>
   /^\/v1\/(pools\/[^/]+\/(check|claim|disks)|removed-pools\/[^/]+\/release|disks\/retain)$/.test(path) ||
   /^\/v1\/(import-(uploads|links|previews|hosts\/(scan|start))|images\/download$)/.test(path) ||
   /^\/v1\/(backup-keys\/show|backup-policy-previews|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
-  /^\/v1\/(vms\/[^/]+\/console|(alert-channels|identity-providers)\/[^/]+\/test|update\/bundles)$/.test(path);
+  /^\/v1\/(vms\/[^/]+\/(console|exec|exec\/here)|(alert-channels|identity-providers)\/[^/]+\/test|update\/bundles)$/.test(path);
 
 /** Send a command. Sent twice with the same `key`, it runs once. `why` is stored in the event log. */
 export async function send(method, path, body = {}, key = newKey(), why = "") {

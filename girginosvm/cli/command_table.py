@@ -7454,6 +7454,24 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
     },
     {
+        'name': 'vm exec',
+        'method': 'POST',
+        'path': '/v1/vms/{vm}/exec',
+        'kind': 'command',
+        'summary': 'Run a command in a guest',
+        'doc': "The guest agent runs the command as root, or as SYSTEM in Windows. The event log gets the name of the program, but not its arguments. The VMs of customers are refused. The command line ends with the program's exit code.",
+        'positionals': ['vm', 'command'],
+        'examples': [
+            'girginosvm vm exec web01 -- systemctl is-active nginx',
+        ],
+        'fields': [
+            {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
+            {'name': 'command', 'help': 'The program and its arguments. No shell interprets them.', 'flag': 'command', 'type': 'list', 'item': 'str', 'required': True},
+            {'name': 'input', 'help': 'Text for the standard input of the program.', 'flag': 'input-file', 'type': 'str', 'file': 'input-file', 'default': ''},
+            {'name': 'timeout_s', 'help': 'How long to wait for the program to end.', 'flag': 'timeout', 'type': 'int', 'unit': 'seconds', 'default': 30},
+        ],
+    },
+    {
         'name': 'vm export',
         'method': 'POST',
         'path': '/v1/vms/{vm}/exports',

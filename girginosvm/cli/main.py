@@ -32,10 +32,11 @@ from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
-# The agent answers these commands after it has read a whole archive, host or database.
+# The agent answers these commands after it has read a whole archive, host or database, or waited for a guest.
 _TRANSFERS: Final = (
     "restore",
     "backup download",
+    "vm exec",
     "vm import",
     "vm import-host scan",
     "vm import-host start",
@@ -73,8 +74,9 @@ class CommandLine:
             words = [*words[1:], "--help"]
         elif words[-1:] == ["help"] and commands.match_family(self._commands, words)[0] is None:
             words[-1] = "--help"
-        wants_help = any(word in ("-h", "--help") for word in words)
-        family, name_length = commands.match_family(self._commands, words)
+        own_words = arguments.split_at_double_dash(words)[0]
+        wants_help = any(word in ("-h", "--help") for word in own_words)
+        family, name_length = commands.match_family(self._commands, own_words)
         if family is None:
             return self._print_overview(_words_of_name(words), wants_help)
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import NoReturn, Protocol
+from typing import Final, NoReturn, Protocol
 
 import msgspec
 
@@ -14,15 +14,23 @@ from girginosvm.core.errors import Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.texts.phrases import phrase
 
+# Changes go through the log, so a node passes only reads on. The exception is a command for a guest: the log has its
+# event, but must not have its arguments.
+POSTED_PERMISSION: Final = "guest.report"
+
 
 class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A user's request that one node passes on to another.
 
     The first node has authenticated the user; the other one authorizes the request. ``path`` includes the query string.
+    With a ``body`` it is a POST request, which only the actions with ``POSTED_PERMISSION`` accept from a node.
+    ``answer_s`` is how long the other node may take to begin its answer.
     """
 
     actor: Actor
     path: str
+    body: bytes = b""
+    answer_s: float = 30.0
 
 
 class Peers(Protocol):

@@ -17,6 +17,7 @@ from aiohttp import web
 
 from girginosvm.core.access import Actor, Role, is_allowed, needs_grant
 from girginosvm.core.errors import Forbidden, Problem, Unauthenticated, Unavailable
+from girginosvm.core.peers import POSTED_PERMISSION
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.peer_client import ACTOR_HEADER, decode_actor, peer_certificate
@@ -70,7 +71,7 @@ async def authenticate(request: web.Request, backend: Backend, *, public: bool, 
     token = bearer_token(request)
     if public:
         return Caller(token=token, address=client_address(request))
-    if ACTOR_HEADER in request.headers and request.method in _SAFE_METHODS:
+    if ACTOR_HEADER in request.headers and (request.method in _SAFE_METHODS or permission == POSTED_PERMISSION):
         await backend.authenticate_peer(peer_certificate(request))
         actor = decode_actor(request.headers[ACTOR_HEADER])
         return Caller(actor=actor, address=actor.address, forwarded=True)

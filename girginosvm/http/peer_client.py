@@ -83,7 +83,12 @@ class PeerClient:
     def forward(self, node: str, request: ForwardedRequest) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
         """See ``Peers``."""
         actor = base64.b64encode(msgspec.json.encode(request.actor)).decode()
-        return self._open_request(node, request.path, {ACTOR_HEADER: actor}, idle_s=None)
+        headers = {ACTOR_HEADER: actor}
+        if request.body:
+            headers |= {"Content-Type": "application/json", "Content-Length": str(len(request.body))}
+        return self._open_request(
+            node, request.path, headers, idle_s=None, body=request.body, answer_s=request.answer_s
+        )
 
     async def open_console(self, node: str, vm: str, kind: ConsoleKind) -> Channel:
         """See ``Peers``."""
@@ -128,7 +133,14 @@ class PeerClient:
 
     @asynccontextmanager
     async def _open_request(
-        self, node: str, path: str, headers: dict[str, str], *, idle_s: float | None
+        self,
+        node: str,
+        path: str,
+        headers: dict[str, str],
+        *,
+        idle_s: float | None,
+        body: bytes = b"",
+        answer_s: float = _IDLE_TIMEOUT_S,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         address = await self._address_of(node)
         host, _, port = address.rpartition(":")
@@ -152,8 +164,8 @@ class PeerClient:
                     ),
                 )
             header_lines = "".join(f"{name}: {value}\r\n" for name, value in {"Host": address, **headers}.items())
-            writer.write(f"GET {path} HTTP/1.0\r\n{header_lines}\r\n".encode())
-            length = await _read_response_head(address, reader, bool(headers.get("Range")))
+            writer.write(f"{'POST' if body else 'GET'} {path} HTTP/1.0\r\n{header_lines}\r\n".encode() + body)
+            length = await _read_response_head(address, reader, bool(headers.get("Range")), answer_s)
             yield _read_chunks(address, reader, length, idle_s)
         finally:
             writer.close()
@@ -170,13 +182,13 @@ def _unreachable(address: str, error: BaseException) -> Unavailable:
     )
 
 
-async def _read_response_head(address: str, reader: asyncio.StreamReader, partial: bool) -> int | None:
+async def _read_response_head(address: str, reader: asyncio.StreamReader, partial: bool, answer_s: float) -> int | None:
     """Return the length of the body, or None if it ends with the connection.
 
     Raises the problem that the node returns.
     """
     try:
-        async with asyncio.timeout(_IDLE_TIMEOUT_S):
+        async with asyncio.timeout(answer_s):
             header = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
     except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
         raise _unreachable(address, error) from error

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from girginosvm.core.backup.exports import Export, ExportSpec, ObservedExport
+from girginosvm.core.guests.programs import EndedProgram
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
 from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
@@ -183,6 +184,18 @@ class GuestAgents(Protocol):
 
     async def set_password(self, vm: str, user: str, password: str) -> None:
         """Replace the password of a user."""
+        ...
+
+    async def start_program(self, vm: str, command: tuple[str, ...], stdin: bytes, *, has_shell: bool) -> int:
+        """Start a program, and return its process ID. Each call starts the program again.
+
+        With ``has_shell``, the guest's shell cuts off long output, and a missing program ends with the code 127.
+        Raises HostError ``guest-exec-disabled`` if the guest's settings forbid commands.
+        """
+        ...
+
+    async def program_result(self, vm: str, pid: int) -> EndedProgram | None:
+        """Return None while a program runs, and then its result. The guest agent gives the result only once."""
         ...
 
 

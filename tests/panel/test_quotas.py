@@ -105,7 +105,10 @@ def test_availability_is_shown_and_saved(open_panel: OpenPanel, node: Node, look
     for request in ("stop", "start"):
         run_operation(node, "POST", f"/v1/vms/web/{request}", {})
     statement = node.call("GET", "/v1/vms/web/availability")
-    for name, address in (("vm", f"machines/{statement['vms'][0]['vm']}/graphs/availability"), ("customer", "customers/acme")):
+    for name, address in (
+        ("vm", f"machines/{statement['vms'][0]['vm']}/graphs/availability"),
+        ("customer", "customers/acme"),
+    ):
         page = open_panel(f"#/{address}", look=look)
         expect(page.locator(".availability .lines > li")).to_have_count(len(statement["interruptions"]))
         with page.expect_download() as download:

@@ -218,6 +218,20 @@ def test_password_of_guest_is_not_shown_in_equivalent_commands(page: Page, node:
     submit(page, "The password was set")
 
 
+def test_command_in_a_guest_shows_its_exit_code_and_its_output_as_text(page: Page, node: Node) -> None:
+    vm = create_vm(node, "exec01")
+    node.wait_for(f"/v1/vms/{vm}", lambda row: row["agent"])
+    visit(page, f"machines/{vm}")
+    expect(page.locator("#detail .badge")).to_have_text("Running")
+    button(page, "More for exec01").click()
+    page.get_by_role("menuitem", name="Run a command…").click()
+    for line, code, output in ((f"echo {MARKUP}", 0, MARKUP), ("absent", 127, "absent: not found")):
+        page.get_by_label("Command", exact=True).fill(line)
+        page.keyboard.press("Enter")
+        expect(page.locator("dialog")).to_contain_text(f"The command ended with exit code {code}.")
+        expect(page.locator("dialog pre")).to_contain_text(output)
+
+
 def test_graphs_show_latest_values_of_chosen_range(page: Page, node: Node) -> None:
     rates = {name: [0, None, 3 * 2**20] for name in ("read_bytes_s", "written_bytes_s", "received_bytes_s")}
     series = {"cpu_percent": [5, None, 42], "memory_bytes": [2**28] * 3, "sent_bytes_s": [None] * 3, **rates}

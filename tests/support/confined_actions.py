@@ -77,6 +77,7 @@ ACTIONS: dict[str, Row] = {
     **_rows("AddVmAddress ResetNetwork", differs=SOLD),
     "RemoveVmAddress": Row({"address": "198.18.1.200"}, SOLD, refusal="address-unassigned"),
     **_rows("AttachDisk DeleteDisk", differs=NO_RETAINED_DISKS),
+    "RunInGuest": Row({"command": ["true"]}, "the VMs of customers are refused; tenants use SSH or the console"),
     "SetUserData": Row({"user_data": "#cloud-config\n"}, USER_DATA_ONCE),
     "SetPreset": Row({"name": "web"}, SIMPLE_FIREWALL),
     "ApplyFirewall": Row(differs=SIMPLE_FIREWALL),

@@ -24,6 +24,7 @@ from girginosvm.features.vm.migration.commands import MoveDisk
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.vm.repair.access import AddSshKeys, SetGuestPassword
 from girginosvm.features.vm.repair.cloud_init import SetUserData
+from girginosvm.features.vm.repair.guest_command import RecordGuestCommand
 from girginosvm.features.vm.repair.network_reset import ResetNetwork
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
@@ -134,6 +135,7 @@ def _record_interface_changes(log: LogRecorder, vm: str) -> None:
 def _record_repairs(log: LogRecorder, vm: str) -> None:
     _do(log, AddSshKeys(vm=vm, keys="ssh-ed25519 AAAA ada"))
     _do(log, SetGuestPassword(vm=vm, password="sealed"))
+    log.run(RecordGuestCommand(vm=vm, node=NODE, user="ada@example.org", program="uptime"))
     log.run(SetUserData(vm=vm, user_data="sealed"))
     log.expect_refusal("confirm-missing", RebuildVm(vm=vm))
     _do(log, RebuildVm(vm=vm, confirm=True, purge=True))

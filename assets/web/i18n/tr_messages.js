@@ -1088,6 +1088,7 @@ export default {
   "says.event.script.started": "{name} betiği {node} düğümünde başlatıldı",
   "says.event.script.ended": "{name} betiği {node} düğümünde {exit_code} çıkış koduyla sona erdi",
   "says.event.vm.ssh-key-asked": "{name} sanal makinesine SSH anahtarı eklenmesi istendi",
+  "says.event.vm.command-asked": "{user}, {name} sanal makinesinde {program} programının çalıştırılmasını istedi",
   "says.event.vm.password-asked": "{name} sanal makinesinde parola değişikliği istendi",
   "says.event.disk.delete-asked": "{name} diskinin silinmesi istendi",
   "says.event.disk.retained": "sahipsiz {path} diski saklanan disklere eklendi",

@@ -187,6 +187,8 @@ export default {
   "title.role-missing": "Kullanıcının hiçbir grubunun rolü yok",
   "title.group-missing": "Güvenlik grubu yok",
   "title.guard-invalid": "Adres sahteciliği koruması oluşturulamadı",
+  "title.guest-command-unfinished": "Konukta çalıştırılan komutun sonucu bilinmiyor",
+  "title.guest-exec-disabled": "Konuk aracısı komut çalıştırmayı reddediyor",
   "title.guest-agent-failed": "Konuk aracısı çalışmıyor ya da hata verdi",
   "title.ha-few-nodes": "Otomatik yük devretme için üç düğüm gerekir",
   "title.halted": "Bu düğüm değişiklikleri uygulamayı durdurdu",

@@ -31,11 +31,11 @@ def parse(
     Raises CliError (exit code 2) for wrong arguments, and SystemExit after printing the help. ``forms`` is
     the part of the help that lists the forms of the command.
     """
+    words, after_dashes = split_at_double_dash(words)
     if any(word in ("-h", "--help") for word in words):
         build_parser(command, prog, formatter, forms=forms).print_help()
         raise SystemExit(0)
     parser = build_parser(command, prog, formatter, only_options=True)
-    words, after_dashes = _split_at_double_dash(words)
     options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
     unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
     values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}
@@ -55,7 +55,7 @@ def parse(
         values["filter"] = with_since(values.get("filter", ""), since, parser.prog)
     _check_required(command, values, options, parser.prog)
     for field in command["fields"]:
-        if field["type"] == "list" and field["name"] in values:
+        if field["type"] == "list" and field["name"] in values and command["name"] != "vm exec":
             values[field["name"]] = _list_items(command, field, values[field["name"]], parser.prog)
     options._why = getattr(options, "_why", None) or ""
     for field in command["fields"]:  # only now, because it may prompt for a secret
@@ -96,7 +96,8 @@ def _list_items(command: CliCommand, field: CommandField, given: list[Any], prog
     return [item for group in groups for item in group]
 
 
-def _split_at_double_dash(words: list[str]) -> tuple[list[str], list[str]]:
+def split_at_double_dash(words: list[str]) -> tuple[list[str], list[str]]:
+    """Return the words before ``--``, and the words after it, which are never options."""
     n = words.index("--") if "--" in words else len(words)
     return words[:n], words[n + 1 :]
 
@@ -110,6 +111,9 @@ def _assign_positionals(
     """
     fields = {field["name"]: field for field in command["fields"]}
     missing = [name for name in command["positionals"] if name not in values]
+    if command["name"] == "vm exec" and missing[-1:] == ["command"] and len(words) >= len(missing):
+        values["command"] = words[len(missing) - 1 :]  # unchanged, and even empty ones
+        words, missing = words[: len(missing) - 1], missing[:-1]
     count = len(words) if missing and accepts_several(command) else len(missing)
     if words and len(missing) == 1 and accepts_several(command) and fields[missing[0]]["type"] == "list":
         values[missing[0]] = [_parse_positional(fields[missing[0]], word, prog) for word in words]  # for one request

@@ -167,7 +167,7 @@ def build_parser(
             "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"
         )
         _add_idempotency_options(parser.add_argument_group("request options"), command)
-    if command["kind"] == "command":
+    if command["kind"] == "command" and command["name"] != "vm exec":  # it always waits, and is never repeated
         _add_request_options(parser.add_argument_group("request options"), command)
     _add_global_options(parser, command)
     _add_selector(parser, command)
@@ -253,6 +253,7 @@ def required_arguments(command: CliCommand) -> list[str]:
     words = []
     for name in command["positionals"]:
         word = name.upper() + ("..." if accepts_several(command) else "")
+        word = "-- COMMAND..." if (command["name"], name) == ("vm exec", "command") else word
         words.append(word if by_name[name].get("required") else f"[{word}]")
     for field in command["fields"]:
         if field.get("required") and not is_secret(field) and field["name"] not in command["positionals"]:
@@ -387,7 +388,7 @@ def _help(command: CliCommand, field: CommandField) -> str:
         text = text.replace("; empty: ", "; default: ")
     if field.get("unit") in _UNIT_EXAMPLES:
         text += f" In {field['unit']}, or with a unit: {_UNIT_EXAMPLES[field['unit']]}."
-    if field["type"] == "list":
+    if field["type"] == "list" and field["name"] not in command["positionals"]:
         text += " Can be repeated."
     if (default := field.get("default")) not in (None, "", False):
         text += f" Default: {'yes' if default is True else default}"
@@ -399,5 +400,5 @@ def _metavar(field: CommandField) -> str:
     if field.get("file") == field["flag"]:
         return "FILE"
     if field.get("unit"):
-        return "RATE" if field["unit"].endswith("/s") else "SIZE"
+        return "TIME" if field["unit"] == "seconds" else "RATE" if field["unit"].endswith("/s") else "SIZE"
     return {"int": "N", "json": "JSON"}.get(field["type"], str(field["flag"]).upper().replace("-", "_"))

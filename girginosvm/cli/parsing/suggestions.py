@@ -22,7 +22,7 @@ _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
 _COMMAND_ALIASES: Final = {
     **dict.fromkeys(("net set", "net edit", "net update", "net pool edit", "net pool update"), "net pool set"),
     **{f"vm {verb}": "vm set" for verb in ("edit", "modify", "update", "resize", "rename", "config set")},
-    **{f"vm {verb}": "vm console" for verb in ("vnc", "spice", "exec")},
+    **{f"vm {verb}": "vm console" for verb in ("vnc", "spice")},
     "vm billing unsuspend": "vm unsuspend",
     "vm ssh": "vm ssh-command",
     **dict.fromkeys(("top", "vm stat", "vm stats", "vm metrics", "vm monitor"), "vm top"),

@@ -97,6 +97,7 @@ STEPS: Final[dict[str, Steps]] = {
     "vm adopt": _NEW_VM,
     "vm clone": {"run": "running.new_vms:preview_clone", **_NEW_VM, "complete": "running.changes:with_target_name"},
     "vm cloud-init get": {"show": "running.views:user_data"},
+    "vm exec": {"run": "running.guest_command:run"},
     "vm console": {"run": "running.runners:open_console"},
     "vm convert": {"describe": "running.questions:describe_conversion", **_NEW_VM},
     "vm create": {

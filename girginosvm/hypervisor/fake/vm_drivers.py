@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 import time
 import zlib
 from asyncio import StreamReader, StreamWriter
@@ -11,6 +13,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.guests.programs import EndedProgram
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec, PowerState, VolumeSpec
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.host.processor_types import GuestProcessor
@@ -240,10 +243,16 @@ class FakeSnapshots:
 
 
 class FakeGuestAgents:
-    """The sections ``ssh_keys`` and ``passwords`` have what guests got, by ``VM USER``."""
+    """The sections ``ssh_keys`` and ``passwords`` have what guests got, by ``VM USER``.
+
+    A guest has the programs ``echo``, ``cat``, ``sleep``, ``true`` and ``false``, and an ``sh -c`` that only splits
+    words. It refuses them if the section ``exec_disabled`` has its VM.
+    """
 
     def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
         self._state, self._domains = state, domains
+        self._pids = itertools.count(100)
+        self._programs: dict[tuple[str, int], tuple[float, EndedProgram]] = {}  # with the time of their end
 
     async def add_ssh_keys(self, vm: str, user: str, keys: tuple[str, ...]) -> None:
         """See ``GuestAgents``."""
@@ -258,6 +267,37 @@ class FakeGuestAgents:
         self._domains.require_running(vm)
         with self._state.edit("passwords") as passwords:
             passwords[f"{vm} {user}"] = zlib.crc32(password.encode())
+
+    async def start_program(self, vm: str, command: tuple[str, ...], stdin: bytes, *, has_shell: bool) -> int:
+        """See ``GuestAgents``."""
+        await self._state.apply_faults("guest_agents.start_program")
+        self._domains.require_running(vm)
+        if self._state.section("exec_disabled").get(vm):
+            raise HostError("guest-exec-disabled", "the guest agent is set up to refuse commands")
+        if command[0] in ("sh", "/bin/sh") and command[1:2] == ("-c",) and command[2:]:
+            command = tuple(command[2].split(" "))
+        program, arguments = command[0], " ".join(command[1:])
+        output = {"echo": f"{arguments}\n".encode(), "cat": stdin, "sleep": b"", "true": b"", "false": b""}.get(program)
+        if output is not None:
+            ended = EndedProgram(exit_code=int(program == "false"), stdout=output)
+        elif has_shell:
+            ended = EndedProgram(exit_code=127, stderr=f"sh: exec: {program}: not found\n".encode())
+        else:
+            raise HostError(
+                "guest-agent-failed", "the guest agent did not start the command: No such file or directory"
+            )
+        seconds, pid = int(arguments) if program == "sleep" and arguments.isdecimal() else 0, next(self._pids)
+        self._programs[vm, pid] = asyncio.get_running_loop().time() + seconds, ended
+        return pid
+
+    async def program_result(self, vm: str, pid: int) -> EndedProgram | None:
+        """See ``GuestAgents``."""
+        await self._state.apply_faults("guest_agents.program_result")
+        self._domains.require_running(vm)
+        if (vm, pid) not in self._programs:
+            raise HostError("guest-agent-failed", "the guest agent did not report on the command: no such process")
+        is_over = self._programs[vm, pid][0] <= asyncio.get_running_loop().time()
+        return self._programs.pop((vm, pid))[1] if is_over else None
 
 
 class FakeUsage:

@@ -17,6 +17,8 @@ from typing import Any, Final, Literal
 import libvirt
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.guests.programs import EndedProgram
+from girginosvm.hypervisor.guest_commands import programs
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, metadata_of, require_domain, require_running
@@ -192,9 +194,23 @@ class LibvirtGuestAgents:
         """See ``GuestAgents``."""
         await self._change(vm, "set the password", lambda domain: domain.setUserPassword(user, password, 0))
 
-    async def _change(self, vm: str, what: str, request: Callable[[Any], object]) -> None:
-        def call(connection: Any) -> None:
-            domain = require_running(connection, vm)
-            _ask(domain, "change", _CHANGE_TIMEOUT_S, what, lambda: request(domain))
+    async def start_program(self, vm: str, command: tuple[str, ...], stdin: bytes, *, has_shell: bool) -> int:
+        """See ``GuestAgents``."""
+        start = partial(programs.start, command=command, stdin=stdin, has_shell=has_shell, timeout_s=_CHANGE_TIMEOUT_S)
+        pid: int = await self._change(vm, "start the command", start)
+        return pid
 
-        await self._connection.call_separately(f"asking the guest agent of {vm}", call, timeout_s=3 * _CHANGE_TIMEOUT_S)
+    async def program_result(self, vm: str, pid: int) -> EndedProgram | None:
+        """See ``GuestAgents``."""
+        read = partial(programs.read_result, pid=pid, timeout_s=_CHANGE_TIMEOUT_S)
+        ended: EndedProgram | None = await self._change(vm, "report on the command", read)
+        return ended
+
+    async def _change(self, vm: str, what: str, request: Callable[[Any], object]) -> Any:
+        def call(connection: Any) -> Any:
+            domain = require_running(connection, vm)
+            return _ask(domain, "change", _CHANGE_TIMEOUT_S, what, lambda: request(domain))
+
+        return await self._connection.call_separately(
+            f"asking the guest agent of {vm}", call, timeout_s=3 * _CHANGE_TIMEOUT_S
+        )

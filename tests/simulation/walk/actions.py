@@ -392,6 +392,7 @@ COMMANDS = {
 
 INCIDENTS = {
     "guests_write": (10, _nothing),
+    "run_in_guest": (2, _of_vm(runs)),
     "crash_agent": (6, lambda c: {"node": c.node()}),
     "crash_agent_after": (12, _driver_call),
     "fail_driver": (12, _driver_call),

@@ -12,7 +12,7 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.hypervisor.fake.pools import FakePlaces
-from tests.simulation.walk import balancing, lone_boots, lost_processes
+from tests.simulation.walk import balancing, guest_commands, lone_boots, lost_processes
 from tests.support.shared_pools import CEPH, NFS, pool_command
 
 
@@ -26,6 +26,10 @@ async def crowd_node(run, node, seconds=0.3):
 
 async def guests_write(run):
     run.markers.write(run.cluster)
+
+
+async def run_in_guest(run, vm):
+    await guest_commands.echo(run, vm)
 
 
 async def crash_agent(run, node):

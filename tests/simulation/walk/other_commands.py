@@ -22,6 +22,7 @@ LEFT_OUT = {
     "the nodes of the walk share one database": {"comparison"},
     "test_returning_host.py has the nodes with databases of their own that this needs": {"former_host"},
     "it needs a node without a quorum; see test_boots_without_quorum.py": {"boot_wait"},
+    "the action run_in_guest sends it; see guest_commands.py": {"RecordGuestCommand"},
     "passkeys concern no VM": {"passkey"},
     "the hosts of the walk have equal processors; see test_qemu_update.py": {"IgnoreCpuFeatures"},
     "identity providers concern no VM": {"identity_provider"},

@@ -87,7 +87,7 @@ class LabNode:
 
     def run_text(self, *arguments: str, timeout: float = 120) -> str:
         """Run a command that prints text, such as ``vm serial``. CommandError if it fails."""
-        argv = [sys.executable, "-m", "girginosvm", *arguments, "--root", str(self.host.root)]
+        argv = [sys.executable, "-m", "girginosvm", "--root", str(self.host.root), *arguments]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("GIRGINOSVM_")}
         completed = subprocess.run(
             argv,

@@ -21,6 +21,7 @@ import { backToList, listAddress, tabAddress } from "./vm_navigation.js";
 // These dialogs are not part of the first view.
 const settings = lazyModule("pages/vm/vm_settings.js");
 const orders = lazyModule("pages/usage/order.js");
+const runCommand = (vm) => lazyModule("pages/vm/guest_command.js").load().then((module) => module.runCommand(vm), showFailure);
 const changeSettings = (vm) => settings.load().then((module) => module.changeSettings(vm), showFailure);
 const cloneVm = (vm) => settings.load().then((module) => module.cloneVm(vm), showFailure);
 const changeOrder = (vm) => orders.load().then((module) => module.changeOrder(vm), showFailure);
@@ -186,6 +187,7 @@ function menuItems(vm, isOn) {
     [
       isRunning && item("ssh-key", "key", "vm.access", addSshKeys),
       isRunning && item("guest-password", "key", "vm.access", setPassword),
+      isRunning && !vm.customer && item("guest-command", "console", "vm.access", runCommand),
       item("user-data", "console", "vm.secrets", editUserData),
     ],
     [

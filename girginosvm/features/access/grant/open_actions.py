@@ -62,6 +62,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "SerialOutput": Open("follow tail"),
     "AddSshKeys": Open("keys user"),
     "SetGuestPassword": Open("password user"),
+    "RunInGuest": Open("command input timeout_s"),
     "SetUserData": Open("user_data"),
     "ResetNetwork": Open("snapshot"),
     # Its disks, interfaces and firewall

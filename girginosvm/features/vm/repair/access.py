@@ -30,11 +30,16 @@ GuestUser = Annotated[
 ]
 
 
-def _get_vm_with_agent(tx: Tx, vm: str) -> Vm:
-    row = tasks.get_idle_vm(tx, vm)
-    if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state = 'running' AND agent = 1", (vm,)):
+def require_agent(tx: Tx, row: Vm) -> None:
+    """Raise Conflict ``guest-agent-failed`` unless the VM runs, and its guest agent is connected."""
+    if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state = 'running' AND agent = 1", (row.id,)):
         hint = phrase("start the VM, and install qemu-guest-agent in it: girginosvm vm console {name}", name=row.name)
         raise Conflict("guest-agent-failed", phrase("no guest agent runs in VM {name}", name=row.name), hint=hint)
+
+
+def _get_vm_with_agent(tx: Tx, vm: str) -> Vm:
+    row = tasks.get_idle_vm(tx, vm)
+    require_agent(tx, row)
     return row
 
 

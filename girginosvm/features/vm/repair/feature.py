@@ -1,10 +1,18 @@
-"""Repairs of the system in a VM: a new installation, its network settings, UEFI variables, SSH keys and passwords."""
+"""Repairs in a VM: a new installation, its network settings, UEFI variables, SSH keys, passwords and commands."""
 
 from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.vm.repair import access, cloud_init, network_reset, rebuild, ssh_command, uefi_reset
+from girginosvm.features.vm.repair import (
+    access,
+    cloud_init,
+    guest_command,
+    network_reset,
+    rebuild,
+    ssh_command,
+    uefi_reset,
+)
 
 
 def _handlers() -> dict[Any, Any]:
@@ -24,6 +32,9 @@ MANIFEST: Final = Feature(
         ssh_command.ShowSshCommand,
         access.SetGuestPassword,
         uefi_reset.ResetUefi,
+        guest_command.RunInGuest,
+        guest_command.RecordGuestCommand,
+        guest_command.RunInOwnGuest,
     ),
     schema=cloud_init.CHANGES,
     holdings=(
@@ -44,6 +55,7 @@ MANIFEST: Final = Feature(
         "vm.network-reset-asked": "a reset of the network settings of VM {name} was requested",
         "vm.ssh-key-asked": "addition of SSH keys in VM {name} was requested",
         "vm.password-asked": "a new password in VM {name} was requested",
+        "vm.command-asked": "{user} asked to run the program {program} in VM {name}",
         "vm.user-data-set": "user-data for the next rebuild of VM {name} was stored",
         "vm.rebuilt": "VM {name} was rebuilt from image {image}",
         "vm.network-reset": "the network settings of VM {name} were reset",

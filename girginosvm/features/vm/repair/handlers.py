@@ -16,6 +16,8 @@ from girginosvm.features.vm.disk_change import handlers as changes
 from girginosvm.features.vm.repair import firmware
 from girginosvm.features.vm.repair.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.vm.repair.cloud_init import SetUserData, ShowUserData, UserData, find_draft
+from girginosvm.features.vm.repair.guest_command import RunInGuest, RunInOwnGuest
+from girginosvm.features.vm.repair.guest_command_handlers import run_in_guest, run_in_own_guest
 from girginosvm.features.vm.repair.network_reset import ResetNetworkTask
 from girginosvm.features.vm.repair.rebuild import RebuildReplicatedTask, RebuildTask, RebuildVm
 from girginosvm.features.vm.repair.root_password_handlers import hash_password, windows_password
@@ -118,6 +120,8 @@ async def _set_password(work: TaskContext, task: SetPasswordTask) -> None:
 
 HANDLERS: Final[dict[type, object]] = {
     ShowSshCommand: show_ssh_command,
+    RunInGuest: run_in_guest,
+    RunInOwnGuest: run_in_own_guest,
     ShowUserData: _show_user_data,
     SetUserData: _check_user_data,
     AddSshKeys: _normalize_keys,

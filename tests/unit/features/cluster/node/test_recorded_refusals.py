@@ -118,6 +118,7 @@ from girginosvm.features.vm.migration.reports import (
     ReportMigrationStep,
     ReportTargetReady,
 )
+from girginosvm.features.vm.repair.guest_command import RecordGuestCommand
 from girginosvm.features.vm.schedule.commands import RunSchedule
 from girginosvm.features.vm.snapshot.clone_move_commands import AdvanceClone
 from girginosvm.features.vm.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
@@ -175,6 +176,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportContact": lambda: ReportContact(id="d", node=NODE, revision="r"),
     "ContinueSecondSite": lambda: ContinueSecondSite(destination="d", node=NODE),
     "ContinueRestores": lambda: ContinueRestores(batch="b", node=NODE),
+    "RecordGuestCommand": lambda: RecordGuestCommand(vm="v", node=NODE, user="root", program="true"),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
     "OpenBackupWindow": lambda: policy_steps.OpenBackupWindow(policy="p", node=NODE),
     "CloseBackupWindow": lambda: policy_steps.CloseBackupWindow(policy="p", node=NODE, opened_ms=1, missing_vms=0),

@@ -135,6 +135,7 @@ MESSAGE_SOURCES = (
     "features/replication/firmware/tpm_service.py",
     "features/cluster/processor/overview.py",
     "features/replication/replica/replacement.py",
+    "features/replication/protection/wish_status.py",
     "features/vm/migration/start.py",
     "features/vm/migration/reports.py",
     "features/vm/migration/target.py",

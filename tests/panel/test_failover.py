@@ -97,7 +97,7 @@ def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page:
     protect(daemon, large, "n1")
     take_memory_of_n1(daemon, leave_gb=8)
     page = open_page("#/replicas", user="viewer")
-    page.get_by_role("link", name="Prepared, but not protected: 1").click()
+    page.get_by_role("link", name="With a standby node, but not protected: 1").click()
     expect(page.locator("tr[data-id]")).to_have_count(1)
     line(page, large).click()
     expect(page.locator(".failover")).to_contain_text("n1 lacks 2 GiB of memory")

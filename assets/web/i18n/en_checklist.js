@@ -123,7 +123,7 @@ export default {
   "checklist.says.failover.no-spare": "too few voting nodes are online: one more failure would end the quorum",
   "checklist.says.failover.unprotected": "{count|VM {name} would|{count} VMs, such as {name}, would} not be taken over now",
   "checklist.says.failover.ok": "{count|1 running VM|all {count} running VMs} would restart on another node",
-  "checklist.says.failover.coming": "{coming|1 VM is|{coming} VMs are} being protected now; all other running VMs would restart on another node",
+  "checklist.says.failover.coming": "{count|1 VM is|{count} VMs are} being protected now; all other running VMs would restart on another node",
   "checklist.says.second-factor.missing": "{count|1 administrator signs|{count} administrators sign} in with a password alone",
   "checklist.says.second-factor.provider": "only the identity provider knows whether {count|1 administrator has|{count} administrators have} a second factor",
   "checklist.says.second-factor.ok": "each administrator has a second factor",

@@ -59,7 +59,7 @@ export default {
   "maintain-keep.said": "Maintenance of {name} has started. Its VMs stay.",
   "drain.option": "Prepare for shutdown",
   "failover.despite": "With a standby node, but not protected: {n}",
-  "view.unprotected": "Prepared, not protected",
+  "view.unprotected": "Not protected",
   "protect": "Protect VMs…",
   "protect.title": "Protect VMs",
   "protect.say": "A protected VM has a standby node, where it restarts if its host fails. Disks on Ceph or NFS stay where they are. Local disks are copied to that node: the VM keeps running, and pauses for a moment at the end. If no node has room, the VM waits for one.",

@@ -123,7 +123,7 @@ export default {
   "checklist.says.failover.no-spare": "çevrimiçi oy veren düğüm az: bir arıza daha olursa quorum kaybedilir",
   "checklist.says.failover.unprotected": "{count|{name} sanal makinesi|{name} dahil {count} sanal makine} şu an devralınamaz",
   "checklist.says.failover.ok": "çalışan tüm sanal makineler ({count}) arıza durumunda başka bir düğümde yeniden başlar",
-  "checklist.says.failover.coming": "{coming} sanal makine şu anda korumaya alınıyor; çalışan diğer tüm sanal makineler arıza durumunda başka bir düğümde yeniden başlar",
+  "checklist.says.failover.coming": "{count} sanal makine şu anda korumaya alınıyor; çalışan diğer tüm sanal makineler arıza durumunda başka bir düğümde yeniden başlar",
   "checklist.says.second-factor.missing": "{count} yönetici yalnızca parolayla oturum açıyor",
   "checklist.says.second-factor.provider": "{count} yöneticinin ikinci faktörü olup olmadığını yalnızca kimlik sağlayıcısı biliyor",
   "checklist.says.second-factor.ok": "her yöneticinin ikinci faktörü var",

@@ -214,7 +214,6 @@ export default {
   "check.files.other": "kurulu dosyaların denetimi şunu bildiriyor: {why}",
   "check.files.old": "kurulu dosyalar {minutes} dakikadır denetlenmedi",
   "check.failover.ok": "sunucu arızasına karşı korunan sanal makineler: {count}",
-  "check.failover.coming": "sunucu arızasına karşı korunan sanal makineler: {count}; şu anda korumaya alınanlar: {coming}",
   "check.encryption.ok": "şifresiz trafik engelleniyor; diğer düğümlere giden çalışan tüneller: {count}. Red Hat, WireGuard'ı teknoloji önizlemesi olarak sunar; FIPS modunda WireGuard yoktur",
   "check.encryption.faulty": "replike edilen disklerin, VPC'lerin ve yönlendirilen portların şifrelemesi arızalı: {why}",
   "check.encryption.unproven": "düğümler arası şifrelemenin çalıştığı doğrulanamadı: {why}",

@@ -59,7 +59,7 @@ export default {
   "maintain-keep.said": "{name} bakımı başladı. Sanal makineleri yerinde kalıyor.",
   "drain.option": "Kapatmaya hazırla",
   "failover.despite": "Standby düğümü olduğu hâlde korumasız: {n}",
-  "view.unprotected": "Hazırlanmış, korumasız",
+  "view.unprotected": "Korumasız",
   "protect": "Sanal makineleri koru…",
   "protect.title": "Sanal makineleri koru",
   "protect.say": "Korunan sanal makinenin bir standby düğümü olur; sunucusu arızalanırsa orada yeniden başlar. Ceph veya NFS üzerindeki diskler yerinde kalır. Yerel diskler o düğüme kopyalanır; makine çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar. Hiçbir düğümde yer yoksa yer açılana kadar bekler.",

@@ -1,6 +1,7 @@
 """A VM that is to be protected gets its standby node without a further command, and fails over."""
 
 from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.test_backups import back_up
 from tests.simulation.walk.test_shared_pools import each_pool, with_shared_vm
 
 SMALL = {"image": "linux", "node": "h1", "memory_mb": 512, "disk_gb": 2}
@@ -27,12 +28,14 @@ async def create_and_fail_over(run, **fields):
 
 
 def test_vm_that_is_created_with_protection_on_local_disks_fails_over():
+    """Fails if the VM is not protected after 20 s, or does not run on its standby node after the failure."""
     run_sequence(create_and_fail_over)
 
 
 @each_pool
 @with_shared_vm
 async def test_vm_that_is_created_with_protection_on_a_shared_pool_fails_over(run, pool):
+    """Fails if the VM is not protected after 20 s, or does not run on its standby node after the failure."""
     await create_and_fail_over(run, pool=pool)
 
 
@@ -64,5 +67,17 @@ def test_protection_that_was_ended_stays_off_and_a_clone_has_that_of_its_source(
         await step(run, "wait", seconds=70)
         assert [protection(run, vm).state for vm in ("web", "copy")] == ["off", "off"]
         assert run.cluster.list("ListReplicas") == []
+
+    run_sequence(sequence)
+
+
+def test_vm_from_a_backup_is_protected_as_its_original_was():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await step(run, "add_destination", name="nas")
+        await back_up(run, "web")
+        await step(run, "RestoreBackup", backup=run.cluster.list("ListVmBackups")[0].id, name="again")
+        await step(run, "wait", seconds=20)
+        assert protection(run, "again").standby
 
     run_sequence(sequence)

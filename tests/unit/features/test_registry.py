@@ -228,7 +228,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "host_shutdown",
             "liveness",
             "guest_probe",
-            "reprotection",
+            *("reprotection", "protection_wish"),
             "replication-address",
             "disk-change",
             "clone-move",

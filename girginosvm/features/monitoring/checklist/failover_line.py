@@ -78,7 +78,7 @@ def failover_line(reader: Reader) -> ChecklistLine:
     if count:
         return line("failover", "open", "failover.unprotected", "show-protection", count=count, name=name)
     if coming:
-        return line("failover", "ok", "failover.coming", count=replicated, coming=coming)
+        return line("failover", "ok", "failover.coming", count=coming)
     return line("failover", "ok", "failover.ok", count=replicated)
 
 

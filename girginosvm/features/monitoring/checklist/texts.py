@@ -76,7 +76,8 @@ TEXTS: Final = {
     "failover.off": "automatic failover is off",
     "failover.no-spare": "too few voting nodes are online: one more failure would end the quorum",
     "failover.unprotected": "{count|VM {name} would|{count} VMs, such as {name}, would} not be taken over now",
-    "failover.coming": "running VMs that would restart on another node: {count}; being protected now: {coming}",
+    "failover.coming": "{count|1 VM is|{count} VMs are} being protected now; all other running VMs would restart on "
+    "another node",
     "failover.ok": "{count|1 running VM|all {count} running VMs} would restart on another node",
     "second-factor.missing": "{count|1 administrator signs|{count} administrators sign} in with a password alone",
     "second-factor.provider": "only the identity provider knows whether {count|1 administrator has|{count} "

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.replication.protection.service import NODES
+from girginosvm.features.replication.protection.service import NODES, nodes_of
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -65,7 +65,7 @@ def is_wanted(db: Database, vm: str) -> bool:
 def set_wish(tx: Tx, vm: str, *, is_on: bool) -> None:
     """Store whether a VM is to be protected, and forget earlier attempts. The VM can be one that is being created."""
     before = find_wish(tx, vm)
-    if not (is_on or tx.one(f"SELECT 1 FROM {NODES} WHERE vm = ?", (vm,))):
+    if not (is_on or nodes_of(tx, vm)):
         forget_wish(tx, vm)
         return
     by_team = tx.actor.is_confined and (before is None or before.by_team or not before.is_wanted)

@@ -119,7 +119,7 @@ def create_vm_with_everything(engine: Engine) -> str:
     settle()
     for command in (
         AddDisk(vm=vm, size_gb=1),
-        ChangeVm(vm=vm, disk_iops=100, delete_protection=True),
+        ChangeVm(vm=vm, disk_iops=100, delete_protection=True, protect=True),
         ChangeHaSettings(vm=vm, probe="agent", watchdog=True),
         SetUserData(vm=vm, user_data="next"),
     ):

@@ -36,6 +36,8 @@ def parse(
         build_parser(command, prog, formatter, forms=forms).print_help()
         raise SystemExit(0)
     parser = build_parser(command, prog, formatter, only_options=True)
+    if command["name"] == "storage pool add":
+        words = _with_meaning_of_key(words)
     options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
     unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
     values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}

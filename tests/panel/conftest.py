@@ -16,7 +16,7 @@ from tests.support.sent_requests import SentRequests
 from tests.support.staged_cluster import StagedCluster
 
 # An element that each page has once it is drawn.
-READY = "tr[data-id], .verdict, .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log"
+READY = "tr[data-id], .verdict, .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log, .vm-column"
 ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"]
 # What costs much processor time is on only in the files that look at it.
 WITH_ANIMATIONS = ("test_vm_views.py", "test_vms.py")

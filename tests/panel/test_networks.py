@@ -193,7 +193,7 @@ def test_forms_create_routed_network_and_vpc(page: Page) -> None:
     with page.expect_response(re.compile(r"/v1/placement\?.*network=extra")) as preview:
         page.goto("#/machines/new?network=extra")
     assert preview.value.ok
-    expect(page.locator("#s-firewall")).to_contain_text("Locked")
+    expect(page.locator("#f-firewall")).to_have_value("locked")
 
 
 def test_bridge_is_chosen_from_those_of_the_host_and_a_wrong_one_is_reported(page: Page, node: Node) -> None:

@@ -71,9 +71,8 @@ def test_key_proposes_ssh_unless_the_user_or_a_default_has_chosen(open_panel: Op
     page.fill("#f-ssh_keys", SSH_KEY)
     expect(outcome).to_contain_text("accepts no incoming connection")
 
-    node.call_ok(
-        "POST", "/v1/plans", {"name": "closed", "vcpu": 1, "memory_mb": 64, "firewall": "locked", "protection": "on"}
-    )
+    node.call_ok("POST", "/v1/plans", {"name": "closed", "vcpu": 1, "memory_mb": 64})
+    node.call_ok("POST", "/v1/plans/closed/settings", {"firewall": "locked", "protection": "on"})
     visit(page, "machines")
     visit(page, "machines/new?network=public&plan=closed")
     page.fill("#f-name", "closed")
@@ -172,7 +171,7 @@ def test_vm_of_one_form_survives_its_host(chromium: Browser, tmp_path_factory: p
             vm = first.call("GET", "/v1/vms/web")["id"]
             assert first.call("GET", f"/v1/vms/{vm}/summary")["says"] == promise
             phone = open_panel("#/machines/new", look=LOOKS[1])
-            expect(phone.locator(".outcome")).to_contain_text("her gece")
+            expect(phone.locator("#f-backup")).to_have_text("nightly politikası · her gece")
             assert violations + check(phone, "new-vm-form-narrow") == []
 
             nodes["n3"].stop()

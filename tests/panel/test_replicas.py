@@ -69,7 +69,8 @@ def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: A
 def test_disks_of_a_replicated_vm_can_be_changed(open_page: Any, daemon: Any) -> None:
     daemon.replicate(ON_N1, "n2")
     page = open_page(f"#/machines/{ON_N1}/protection")
-    expect(page.locator(".replicas")).to_be_visible()
+    expect(page.locator(".replicas .lines")).to_be_visible()
+    page.get_by_role("link", name="Hardware").click()
     expect(page.get_by_role("button", name=re.compile("^Enlarge"))).to_be_enabled()
     expect(page.get_by_role("button", name=re.compile("^Add disk"))).to_be_enabled()
 

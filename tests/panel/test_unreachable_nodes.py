@@ -142,7 +142,7 @@ def test_pages_are_accessible_with_unreachable_nodes(
         ("grid-away", "#/machines?view=grid&node=n3", ".tile.unknown"),
         ("machine-away", "#/machines/vm-00002", ".status-note.attn"),
         ("cluster-away", "#/cluster", ".members .faded"),
-        ("create-lands", "#/machines/new", ".form-foot .description b"),
+        ("create-lands", "#/machines/new", ".form-foot .outcome"),
     ):
         go(page, address, ready)
         violations += check(page, f"{name}-{appearance}")

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.panel.test_vm_changes import button, create_vm, run, visit
-from tests.support.accessibility import LOOK_PARAMS, check
+from tests.support.accessibility import LOOK_PARAMS, LOOKS, check
 from tests.support.node_cluster import run_nodes, start_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.panel_sessions import OpenPanel, add_users, expect_toast, panel_sessions, submit
@@ -195,6 +195,27 @@ def test_address_with_a_name_leads_to_the_page_of_the_id(open_panel: OpenPanel, 
     expect(open_panel("#/machines/web/backups/snapshots", "viewer")).to_have_url(
         re.compile(f"#/machines/{web}/backups/snapshots$")
     )
+
+
+def test_address_of_a_section_brings_it_into_view(open_panel: OpenPanel, web: str) -> None:
+    phone = open_panel(f"#/machines/{web}/protection/schedules", "viewer", LOOKS[1])
+    expect(phone.locator("[data-section=start-order] h3")).to_have_count(2)
+    expect(phone.locator("[data-section=schedules] h3")).to_be_in_viewport()
+
+
+def test_suspension_is_offered_for_customers_and_named_in_the_list(page: Page, node: Node, web: str) -> None:
+    node.call_ok("POST", "/v1/customers", {"name": "acme", "email": "it@acme.example"})
+    sold = create_vm(node, "sold", project="acme", start=False)
+    for vm, name, count in ((web, "web", 0), (sold, "sold", 2)):
+        visit(page, f"machines/{vm}")
+        expect(page.locator("#detail .facts").first).to_contain_text("Firmware")
+        button(page, f"More for {name}").click()
+        expect(page.get_by_role("menuitem", name="Clone…")).to_be_visible()
+        expect(page.get_by_role("menuitem", name=re.compile("^Suspend|^Extras"))).to_have_count(count)
+    page.get_by_role("menuitem", name="Suspend").click()
+    submit(page)
+    visit(page, "machines")
+    expect(page.locator(f"tr[data-id='{sold}'] .k-state")).to_have_text("Suspended")
 
 
 def test_dialog_stays_if_an_error_moves_its_button_during_the_click(open_panel: OpenPanel, web: str) -> None:

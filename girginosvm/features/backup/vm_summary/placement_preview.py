@@ -16,6 +16,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import main_reason, summarize
 from girginosvm.features.network.firewall.rules import PRESETS
 from girginosvm.features.network.network.records import find_network
+from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
@@ -113,7 +114,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
             networks=[network.name] if network else [],
             firewall=PRESETS[preset],
             protect=bool(self.protect),
-            is_protected=bool(self.protect) and fit > 1,
+            is_protected=bool(self.protect) and fit > 1 and load_policy(reader).armed and has_enough_nodes(reader),
             backups=subject,
         )
         return PlacementPreview(

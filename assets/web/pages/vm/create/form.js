@@ -1,10 +1,10 @@
 // The form for a new VM, for `pages/create.js`.
 import { h } from "../../../components/dom.js";
 import { inGroup } from "../../../components/forms/fields.js";
-import { translatedElement } from "../../../components/server_messages.js";
 import { loadTexts, t } from "../../../i18n.js";
 import { isAllowedEverywhere } from "../../../permissions.js";
 import { to } from "../../../router.js";
+import { summaryLine } from "../../../vm_summary.js";
 import { offerModels } from "../../node/processors.js";
 import { sizeText } from "../plan_texts.js";
 import { offerSavedKeys } from "../ssh_keys.js";
@@ -64,7 +64,7 @@ function outcome(backup, memoryMb) {
   const preview = lastPreview();
   if (!preview) return "";
   const summary = backup?.apply ? withBackups(preview.summary, backup.schedule) : preview.summary;
-  return [preview.node && h("b", { class: "outcome" }, translatedElement(summary.said, summary.says)), h("span", {}, placementText(preview, memoryMb))];
+  return [preview.node && h("div", { class: "outcome" }, summaryLine(summary)), h("span", {}, placementText(preview, memoryMb))];
 }
 
 /** Complete the drawn form, and return its `behaviour`. */

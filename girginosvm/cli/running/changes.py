@@ -81,6 +81,13 @@ def with_policy_settings(invocation: Invocation, client: Client, console: Consol
     return {name: value for name, value in answer.items() if name not in settings} | settings
 
 
+def with_shown_join_command(invocation: Invocation, client: Client, console: Console, answer: Answer) -> Answer:
+    """Give a person the join command under its shown name. Scripts get the released answer."""
+    if console.has_reader(invocation) and "command" in answer:
+        return answer | {"command": answer["command"].replace("membership join", "cluster join")}
+    return answer
+
+
 def note_absent_line(invocation: Invocation, client: Client, console: Console, answer: Answer) -> None:
     """Say so if the checklist lacks a line that was dismissed. Some lines are there only while they are open."""
     name = answer["line"]

@@ -63,6 +63,7 @@ STEPS: Final[dict[str, Steps]] = {
     "ha summary": {"complete": "running.views:plain_ha_summary"},
     "image rm": {"refuse": "running.questions:refuse_used_image", "question": "running.questions:delete_image"},
     "membership status": {"add_notes": "running.views:incident_and_checklist"},
+    "membership token create": {"complete": "running.changes:with_shown_join_command"},
     **_each("net", "show test", _NETWORK),
     **_each("net pool", "add import", _NETWORK),
     **_each("node", "upgrade reboot poweroff", _HOST_RUN),

@@ -108,7 +108,7 @@ function poolItem(pool) {
       title: t("need.pool.waiting", { name: pool.name, n: number(waiting.length) }),
       why: waiting.slice(0, MAX_SEPARATE_VMS).join(", ") + (waiting.length > MAX_SEPARATE_VMS ? "…" : ""),
       tells: alertsOf(["pool-unavailable", "pool-full"], [pool.id]),
-      lostPool: pool.name,
+      waitsFor: pool.name,
       text: openText(pool.name),
       address,
     };
@@ -305,6 +305,7 @@ function failoverItems() {
       address: to("replicas", "decisions", decisions[0].id),
       tells: alertsOf(["failover"]),
       nodes: [node],
+      aside: memberOf(node)?.reached !== false && { text: t("need.failover.rest"), address: to("incident") },
     };
   });
 }

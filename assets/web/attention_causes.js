@@ -49,7 +49,7 @@ export function withIncident(items) {
     address: to("incident"),
     isOutage: true,
     tells: (alert) => named.some((each) => each.tells?.(alert)) || (alert.rule === "node-silent" && incident.nodes.includes(nodeName(alert.object))),
-    explains: quorum?.explains ?? followsFrom(incident.nodes),
+    explains: (each) => (quorum?.explains ?? followsFrom(incident.nodes))(each) || incident.pools.includes(each.waitsFor),
   };
   return [item, ...items.filter((each) => !named.includes(each))];
 }
@@ -123,7 +123,7 @@ export const destinationItems = (failures) =>
       why: why.filter(Boolean).join(" "),
       text: t("need.open", { name }),
       address: to("backups", "destinations"),
-      destination: name,
+      isOutage: Boolean(since),
       tells: (alert) => alert.rule === "destination-failing" && alert.object === id,
       explains: (item) => item.failedAt === name,
     };

@@ -70,7 +70,7 @@ def test_upgrade_is_planned_paused_stopped_by_a_kernel_and_resumed(open_panel: O
     page = open_panel(PAGE)
     expect(hosts_of(page)).to_contain_text(["Never checked"] * 3)
     press(page, "Check for packages")
-    expect(hosts_of(page)).to_contain_text(["Security updates: 1"] * 3)
+    expect(hosts_of(page)).to_contain_text(["1 security update"] * 3)
     expect(page.locator(".package")).to_have_text(
         [re.compile("tzdata.*Security.*1.1-1All nodes"), re.compile("kernel")]
     )
@@ -78,11 +78,11 @@ def test_upgrade_is_planned_paused_stopped_by_a_kernel_and_resumed(open_panel: O
     press(page, "Upgrade hosts…")
     page.uncheck("dialog [value=n1]")
     page.select_option("#f-scope", "security")
-    expect(page.locator(".turns > li")).to_contain_text(["packages: 1 · no reboot"] * 2)
+    expect(page.locator(".turns > li")).to_contain_text(["1 package · no reboot"] * 2)
     expect(page.locator("dialog pre").first).to_have_text("girginosvm node upgrade n2 n3 --security")
     page.get_by_label("All nodes").check()
     page.select_option("#f-scope", "all")
-    expect(page.locator(".turns > li").last).to_have_text("n1 · packages: 2 · with a reboot · VMs to move: 1")
+    expect(page.locator(".turns > li").last).to_have_text("n1 · 2 packages · with a reboot · 1 VM moves")
     assert nodes["n1"].call("GET", "/v1/host-run")["state"] == "none"
     faults = check(page, "hosts-plan")
     submit(page)
@@ -212,7 +212,7 @@ def test_daily_check_alerts_and_a_lost_node_leaves_no_state_that_looks_current(
     page.get_by_role("link", name="Hosts").click()
     press(page, "Check daily…")
     submit(page)
-    expect(hosts_of(page)).to_contain_text("Security updates: 1")
+    expect(hosts_of(page)).to_contain_text("1 security update")
     nodes["n1"].call("PATCH", rule, {"enabled": True})
     nodes["n1"].wait_for("/v1/alerts?filter=rule=security-updates", lambda reply: reply["items"])
     page.evaluate("location.hash = '#/alerts'")

@@ -161,7 +161,7 @@ def test_leaving_cluster_shows_consequences_and_refusal(
     page = open_page("#/cluster")
     dialog = choose_action(page, "Leave the cluster…", "n1")
     expect(dialog.locator(".impact")).to_contain_text("ends")
-    expect(dialog).to_contain_text(re.compile(r"VMs on this node: \d+. Delete them first"))
+    expect(dialog).to_contain_text(re.compile(r"\d+ VMs are on this node. Delete them first"))
     submit = dialog.get_by_role("button", name="Leave the cluster")
     expect(submit).to_be_disabled()
     dialog.get_by_label("Type n1 to confirm").fill("n1")

@@ -167,8 +167,14 @@ def test_keyboard_leads_from_a_node_to_its_place_and_to_what_fails_with_each_dev
     expect(page.locator(".outcomes h2")).to_have_text("If sw1 fails")
     expect(box_of(page, "n1")).to_contain_text("Would be cut off")
     expect(box_of(page, "sw1")).to_be_focused()
-    lines = ["cut off from the network: 1n1", "would fail: 1n1", "quorum would hold", "Would not restart", "on n3"]
-    expect(page.locator(".outcomes li")).to_contain_text([*lines, "acme (down: 1)", "keep running: 1n4"])
+    lines = [
+        "1 device would be cut off from the networkn1",
+        "1 node would failn1",
+        "quorum would hold",
+        "Would not restart",
+        "on n3",
+    ]
+    expect(page.locator(".outcomes li")).to_contain_text([*lines, "acme (down: 1)", "keep runningn4"])
     assert check(page, "rack-device-1440") == []
     page.keyboard.press("Escape")
     expect(page.locator(".outcomes h2")).to_have_text("If dc1/R1 fails")
@@ -178,7 +184,7 @@ def test_keyboard_leads_from_a_node_to_its_place_and_to_what_fails_with_each_dev
     node.call("POST", "/v1/dcim/cables", {"a": "n2:psu", "b": "pdu:2"})
     page.evaluate(f"location.hash = '#/racks/{ids['R2']}/{ids['pdu']}'")
     expect(page.locator(".outcomes li")).to_contain_text(
-        ["lose their power: 2", "would fail: 2", "quorum would be lost"]
+        ["2 devices would lose their power", "2 nodes would fail", "quorum would be lost"]
     )
     node.call("DELETE", "/v1/dcim/cables/sw1:psu")
     expect(page.locator(".outcomes li")).to_contain_text(["lose their power: 1n2", "quorum would hold"])

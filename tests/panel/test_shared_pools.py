@@ -187,9 +187,9 @@ def test_vm_that_waits_for_its_storage_is_named_until_that_is_back(
     storage_of(nodes["n3"]).cut()
     try:
         for name, address, english, turkish in (
-            ("pool", f"storage/{pool}", "VMs that wait for storage pool ceph: 1", "bekleyen sanal makine: 1"),
+            ("pool", f"storage/{pool}", "1 VM waits for storage pool ceph", "havuzunu bekliyor"),
             ("incident", "incident", "Waiting guests continue", "bekleyen konuklar"),
-            ("overview", "overview", "VMs that wait for storage pool ceph: 1", "bekleyen sanal makine: 1"),
+            ("overview", "overview", "1 VM waits for storage pool ceph", "havuzunu bekliyor"),
             ("vms", "machines", "Waits for storage", "Depolama bekleniyor"),
             ("vm", f"machines/{vm}", "The VM waits for storage pool ceph.", "depolama havuzunu bekliyor"),
         ):

@@ -114,7 +114,7 @@ def test_user_sets_up_uses_and_turns_off_a_second_factor(visit):
     expect(page.get_by_role("alert")).to_contain_text("the code is wrong")
     assert check(page, "sign-in-code") == []
     enter(page, code=codes[0])
-    expect(page.locator("main")).to_contain_text("On. Recovery codes left: 9")
+    expect(page.locator("main")).to_contain_text("On. 9 recovery codes are left.")
     press(page, "Turn off second factor")
     submit(page, code=code_of(secret, 30))
     expect(page.get_by_role("button", name="Set up second factor")).to_be_visible()
@@ -144,7 +144,7 @@ def test_required_second_factor_is_set_up_at_the_sign_in_and_reset_by_an_adminis
     assert len(recovery_codes(page)) == 10
     assert check(page, "recovery-codes-390") == []
     press(page, "Kodları sakladım")
-    expect(page.locator("main")).to_contain_text("Kalan kurtarma kodu: 10")
+    expect(page.locator("main")).to_contain_text("10 kurtarma kodu kaldı")
 
     # One code is enough for a sign-in that also replaces a one-time password.
     node.call("POST", "/v1/users/new@example.org/password", {"password": PASSWORD})

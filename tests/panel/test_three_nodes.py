@@ -181,7 +181,7 @@ def test_evacuation_of_other_node_is_followed_until_only_its_vote_is_needed(
     panel = open_panel(port)
     go(panel, "#/nodes/n2")
     panel.get_by_role("button", name="Maintenance…").click()
-    expect(panel.locator(".plan")).to_contain_text("VMs that move to other nodes, a few at a time: 1.")
+    expect(panel.locator(".plan")).to_contain_text("1 VM moves to another node.")
     panel.get_by_role("button", name="Start maintenance of n2").click()
     line = panel.get_by_role("row", name=re.compile("web"))
     expect(line).to_contain_text("50 %")  # only n2 knows it

@@ -2,7 +2,7 @@
 export default {
   "factor": "Second factor",
   "factor.off": "Off. With a code from your phone, a stolen password is not enough to sign in.",
-  "factor.on": "On. Recovery codes left: {n}",
+  "factor.on": "On. {n|1 recovery code is|{n} recovery codes are} left.",
   "factor.at-provider": "The identity provider {provider} decides about it.",
   "factor.set-up": "Set up second factor…",
   "factor.set-up.title": "Set up a second factor",
@@ -54,7 +54,7 @@ export default {
   "provider.all": "Identity providers",
   "provider.none": "Only local users sign in. Add a provider to use the accounts of OpenID Connect, LDAP or Active Directory.",
   "provider.note": "Local users can sign in even if a provider is down.",
-  "provider.users": "users: {n}",
+  "provider.users": "{n|1 user|{n} users}",
   "provider.redirect": "Redirect URI:",
   "provider.needs-center": "OpenID Connect works once the cluster has a center.",
   "provider.about.oidc": "At the provider, register a client for the authorization code flow. Its redirect URI is the center's public URL, followed by /sign-in-NAME.",

@@ -28,7 +28,7 @@ export default {
   "event-verify.say": "Each event contains a hash of all earlier ones, so this check finds changed, added and removed events. Keep the last hash elsewhere to notice if the whole log is replaced.",
   "event-verify.runs": "The check is running.",
   "event-verify.intact": "The event log was not altered.",
-  "event-verify.count": "Events checked: {n}",
+  "event-verify.count": "{n|1 event was|{n} events were} checked",
   "event-verify.head": "Last hash",
   "operation-fail": "Mark as failed…",
   "operation-fail.title": "Mark this operation as failed?",

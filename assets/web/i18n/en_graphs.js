@@ -6,7 +6,7 @@ export default {
   "marks.kind.backup": "Backup",
   "marks.one": "{kind}, {time}: {text}",
   "marks.several": "{kind} ({n} times), last at {time}: {text}",
-  "marks.more": "Further events: {n}",
+  "marks.more": "{n|1 more event|{n} more events}",
   "marks.since": "Failovers, migrations and backups are marked only from {time} on.",
   "marks.failed": "The marks for failovers, migrations and backups could not be loaded.",
 };

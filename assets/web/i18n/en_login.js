@@ -32,7 +32,7 @@ export default {
   "saved-keys.title": "Your SSH keys",
   "saved-keys.say": "Create VM offers these keys. Other users have their own.",
   "saved-keys.none": "You have saved no key yet.",
-  "saved-keys.remembered": "Keys that an earlier release kept in this browser: {n}",
+  "saved-keys.remembered": "An earlier release kept {n|1 key|{n} keys} in this browser",
   "saved-keys.remembered.save": "Save them in my account",
   "saved-keys.remembered.discard": "Discard them",
   "saved-keys.add": "Save a key…",

@@ -43,7 +43,7 @@ export default {
   "nodelog.level.info": "Info",
   "nodelog.level.debug": "Debug",
   "nodelog.refresh": "Refresh",
-  "nodelog.all": "There are no older lines. Lines shown: {n}.",
+  "nodelog.all": "There are no older lines. {n|1 line is|{n} lines are} shown.",
   "nodelog.none": "No line of the log matches.",
   "nodelog.missing": "This host has no journal",
   "nodelog.missing.say": "This tab shows the journal of systemd. A node that was started by hand, such as with --dev, writes its log to its terminal.",

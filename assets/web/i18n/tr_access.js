@@ -2,7 +2,7 @@
 export default {
   "factor": "İkinci faktör",
   "factor.off": "Kapalı. Telefonunuzdaki kod da istenirse çalınan bir parola oturum açmaya yetmez.",
-  "factor.on": "Açık. Kalan kurtarma kodu: {n}",
+  "factor.on": "Açık. {n} kurtarma kodu kaldı.",
   "factor.at-provider": "{provider} kimlik sağlayıcısında yönetilir.",
   "factor.set-up": "İkinci faktörü kur…",
   "factor.set-up.title": "İkinci faktörü kurun",
@@ -54,7 +54,7 @@ export default {
   "provider.all": "Kimlik sağlayıcıları",
   "provider.none": "Yalnızca yerel kullanıcılar oturum açabiliyor. OpenID Connect, LDAP ya da Active Directory hesaplarını kullanmak için bir sağlayıcı ekleyin.",
   "provider.note": "Bir sağlayıcı çalışmasa da yerel kullanıcılar oturum açabilir.",
-  "provider.users": "kullanıcı: {n}",
+  "provider.users": "{n} kullanıcı",
   "provider.redirect": "Redirect URI:",
   "provider.needs-center": "OpenID Connect, kümenin bir merkezi olduğunda çalışır.",
   "provider.about.oidc": "Sağlayıcıda authorization code akışı için bir istemci kaydedin. Redirect URI, merkezin genel URL'sinin sonuna /sign-in-İSİM eklenerek oluşur.",

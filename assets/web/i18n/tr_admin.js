@@ -28,7 +28,7 @@ export default {
   "event-verify.say": "Her olay, önceki tüm olayların hash değerini içerir; bu sayede değiştirilen, eklenen ve silinen olaylar bulunur. Günlüğün tamamı değiştirilirse fark edebilmek için son hash değerini başka bir yerde saklayın.",
   "event-verify.runs": "Doğrulama sürüyor.",
   "event-verify.intact": "Olay günlüğü değiştirilmemiş.",
-  "event-verify.count": "Doğrulanan olay sayısı: {n}",
+  "event-verify.count": "{n} olay denetlendi",
   "event-verify.head": "Son hash",
   "operation-fail": "Başarısız olarak işaretle…",
   "operation-fail.title": "Bu işlem başarısız olarak işaretlensin mi?",

@@ -6,7 +6,7 @@ export default {
   "marks.kind.backup": "Yedekleme",
   "marks.one": "{kind}, {time}: {text}",
   "marks.several": "{kind} ({n} kez), sonuncusu {time}: {text}",
-  "marks.more": "Diğer olaylar: {n}",
+  "marks.more": "{n} olay daha",
   "marks.since": "Yük devretmeler, taşımalar ve yedeklemeler yalnızca {time} tarihinden itibaren işaretlenir.",
   "marks.failed": "Yük devretme, taşıma ve yedekleme işaretleri yüklenemedi.",
 };

@@ -32,7 +32,7 @@ export default {
   "saved-keys.title": "SSH anahtarlarınız",
   "saved-keys.say": "Sanal makine oluştururken bu anahtarlar önerilir. Her kullanıcının anahtarları ayrıdır.",
   "saved-keys.none": "Henüz anahtar kaydetmediniz.",
-  "saved-keys.remembered": "Önceki sürümün bu tarayıcıda sakladığı anahtarlar: {n}",
+  "saved-keys.remembered": "Önceki bir sürüm bu tarayıcıda {n} anahtar saklamış",
   "saved-keys.remembered.save": "Hesabıma kaydet",
   "saved-keys.remembered.discard": "Tarayıcıdan sil",
   "saved-keys.add": "Anahtar kaydet…",

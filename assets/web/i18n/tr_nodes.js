@@ -43,7 +43,7 @@ export default {
   "nodelog.level.info": "Bilgi",
   "nodelog.level.debug": "Ayrıntı",
   "nodelog.refresh": "Yenile",
-  "nodelog.all": "Daha eski satır yok. Gösterilen satır: {n}.",
+  "nodelog.all": "Daha eski satır yok. {n} satır gösteriliyor.",
   "nodelog.none": "Günlükte eşleşen satır yok.",
   "nodelog.missing": "Bu sunucuda systemd günlüğü yok",
   "nodelog.missing.say": "Bu sekme systemd günlüğünü (journal) gösterir. Elle, örneğin --dev ile başlatılan bir düğüm günlüğünü kendi terminaline yazar.",

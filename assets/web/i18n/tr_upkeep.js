@@ -205,7 +205,7 @@ export default {
   "selftest.save": "Adlar ve adresler olmadan kaydet",
   "selftest.problems": "Başarısız veya denenmeyen",
   "selftest.now": "Şu anda çalışan",
-  "selftest.steps": "Geçen adımlar: {n} / {all}",
+  "selftest.steps": "{all} adımdan {n} tanesi başarılı",
   "selftest.change.added": "{node} eklendi.",
   "selftest.change.removed": "{node} çıkarıldı.",
   "selftest.change.version": "{node}: {what} {before} iken {now} oldu.",

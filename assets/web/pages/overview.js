@@ -46,12 +46,13 @@ function attentionSection(checklist) {
   );
 }
 
-function attentionLine({ kind, title, why, text, address, consequences }, isNext) {
+function attentionLine({ kind, title, why, text, address, aside, consequences }, isNext) {
+  const link = aside && [" ", h("a", { class: "link", href: aside.address }, aside.text)];
   return h(
     "li",
     {},
     shape(kind),
-    h("div", {}, h("b", { class: "strong" }, title), why && h("p", { class: "secondary" }, why)),
+    h("div", {}, h("b", { class: "strong" }, title), why && h("p", { class: "secondary" }, why, link)),
     h("a", { class: `btn compact${isNext ? " primary" : ""}`, href: address }, text),
     consequences.length > 0 &&
       h(

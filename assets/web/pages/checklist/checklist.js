@@ -182,7 +182,7 @@ function summary(folded, hasOthers) {
 
 /**
  * The checklist's part of the overview's list: {rows, fold}. The open lines and the first steps are rows until the
- * checklist has been green. With `isBusy`, during an incident or a run on the hosts, all lines are folded. With
+ * checklist has been green. With `isBusy`, as during an outage or a run on the hosts, all lines are folded. With
  * `hasNextStep`, its first button is the blue one.
  */
 function content(lines, fold, { isBusy, hasNextStep }) {

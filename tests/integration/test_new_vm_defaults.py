@@ -33,7 +33,7 @@ def test_new_and_imported_vms_follow_the_defaults_and_say_so(tmp_path: Path) -> 
         assert closed in say(node, f"{importing} --name mail --network public --dry-run")
         answer = say(node, f"{importing} --name mail --network public")
         assert closed in answer
-        assert "fw preset mail --name ssh-only" in answer
+        assert "fw set mail --preset ssh-only" in answer
 
         defaults = {"network": "public", "firewall": "ssh-only", "protection": "on"}
         node.call_ok("POST", "/v1/vm-defaults", defaults)

@@ -116,7 +116,7 @@ function createForm([offers, quota, vpcs, keys]) {
       access.choice,
       h("details", {}, h("summary", {}, t("create.advanced")), userData),
     ),
-    access.sentence,
+    !isFull && access.sentence,
     h("div", { class: "btns form-end" }, linkButton(t("cancel"), to("vms")), !isFull && submitButton(t("create.title"))),
   );
   element.addEventListener("input", ({ target }) => access.update(element, target));

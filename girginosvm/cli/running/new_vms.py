@@ -22,7 +22,7 @@ def summary_notes(summary: Answer | None, vm: str = "") -> list[str]:
         return []
     if summary["accepts_connections"]:
         return [summary["says"]]
-    advice = f"To allow SSH: girginosvm fw preset {vm} --name ssh-only" if vm else "To allow SSH: --firewall ssh-only"
+    advice = f"To allow SSH: girginosvm fw set {vm} --preset ssh-only" if vm else "To allow SSH: --firewall ssh-only"
     return [summary["says"], advice]
 
 

@@ -92,7 +92,7 @@ def _print_notes(vms: Sequence[Row], invocation: Invocation, console: Console) -
         for remark in (vm.get("preview") or vm).get("remarks", ()):
             names["Note for", remark["says"]].append(vm["name"])
         if summary := (vm.get("preview") or {}).get("summary"):
-            advice = "" if summary["accepts_connections"] else ". To allow SSH: girginosvm fw preset VM --name ssh-only"
+            advice = "" if summary["accepts_connections"] else ". To allow SSH: girginosvm fw set VM --preset ssh-only"
             names["Settings of", summary["says"].removesuffix(".") + advice].append(vm["name"])
     for vm in (vm for vm in vms if vm["problem"]):
         names["Problem with", vm["problem"]["detail"]].append(vm["name"])

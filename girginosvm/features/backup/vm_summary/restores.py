@@ -6,6 +6,7 @@ from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan
 from girginosvm.features.backup.vm_summary.backups import BackupSubject
 from girginosvm.features.backup.vm_summary.sentence import summarize
 from girginosvm.features.network.firewall.rules import PRESETS
+from girginosvm.features.replication.protection import wishes
 from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.state.records import Database
 
@@ -21,7 +22,7 @@ def summary_of_restore(db: Database, plan: NewVmPlan, node: str = "") -> VmSumma
         pools=(pool.name for pool in plan.pools.values()),
         networks=(network.name for network in plan.networks.values()),
         firewall=spec.firewall or PRESETS[guarded.firewall if guarded else "open"],
-        protect=plan.returns and "protection_wish" in (spec.settings or ()),
+        protect=wishes.is_saved_in(spec.settings),
         is_protected=False,
         backups=subject._replace(id=spec.id) if plan.returns else subject,
     )

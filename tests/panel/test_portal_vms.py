@@ -13,6 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from girginosvm.features.monitoring.metrics import history_files
 from girginosvm.features.monitoring.metrics.requests import Load
+from tests.support.accessibility import check
 from tests.support.node_processes import create_qcow2
 from tests.support.panel_sessions import choose, press
 from tests.support.portal import PortalNode, run_portal
@@ -387,3 +388,24 @@ def test_every_page_is_accessible_and_shows_text_as_text(
     visit(page, f"vms/{vm}/manage")
     page.locator(".btn.danger").first.click()
     assert faults + faults_of(page, "rebuild") == []
+
+
+@pytest.mark.parametrize("look", [PHONE, pytest.param(DESKTOP, marks=pytest.mark.soak)])
+def test_form_says_that_nothing_can_connect_and_a_key_proposes_ssh(
+    visits: Visits, node: PortalNode, look: Look
+) -> None:
+    customer = add_customer(node, self_service=True)
+    page = visits.enter(customer, "create", look)
+    expect(page.locator("[name=firewall]:checked")).to_have_value("locked")
+    expect(page.locator(".status-note")).to_contain_text("public")
+    page.locator("[type=submit]").scroll_into_view_if_needed()
+    assert check(page, f"portal-closed-{look[0]}") == []
+    page.fill("[name=ssh_keys]", KEY)
+    expect(page.locator("[name=firewall]:checked")).to_have_value("ssh-only")
+    expect(page.locator(".status-note")).to_have_count(0)
+    send_form(page, name=f"keyed{look[0]}")
+    expect(page.locator(".vm-name")).to_be_visible()
+    assert call(node, "GET", f"/v1/vms/keyed{look[0]}/summary")["firewall"] == "ssh-only"
+    visit(page, f"vms/{create_vm(node, customer, f'closed{look[0]}')}")
+    expect(page.locator(".status-note a[href$=firewall]")).to_be_visible()
+    assert check(page, f"portal-closed-vm-{look[0]}") == []

@@ -74,7 +74,7 @@ export default {
   "on no managed network": "yönetilen bir ağda değil",
   "protected": "korumalı",
   "not protected": "korumasız",
-  "protected as soon as it has a standby node": "yedek düğümü olur olmaz korumalı",
+  "protected as soon as it has a standby node": "standby düğümü olur olmaz korumalı",
   "not backed up": "yedeklenmiyor",
   "backed up hourly": "her saat yedeklenir",
   "backed up nightly": "her gece yedeklenir",

@@ -1112,7 +1112,7 @@ export default {
   "says.event.checklist.restored": "kontrol listesindeki {line} maddesi geri alındı",
   "says.event.vm-defaults.changed.cluster": "kümenin yeni sanal makine varsayılanları değiştirildi: {what}",
   "says.event.vm-defaults.changed.project": "{name} projesinin yeni sanal makine varsayılanları değiştirildi: {what}",
-  "says.event.vm-defaults.changed.plan": "{name} paketinin yeni sanal makine varsayılanları değiştirildi: {what}",
+  "says.event.vm-defaults.changed.plan": "{name} planının yeni sanal makine varsayılanları değiştirildi: {what}",
   "says.event.safeguard.on": "{name} güvenlik önlemi açıldı",
   "says.event.safeguard.off": "{name} güvenlik önlemi kapatıldı",
   "says.event.alert.rule-changed": "{rule} alarm kuralı değiştirildi: {changes}",

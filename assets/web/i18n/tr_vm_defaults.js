@@ -2,7 +2,7 @@
 export default {
   "vm-defaults.title": "Yeni sanal makine varsayılanları",
   "vm-defaults.of": "{name} için yeni sanal makine varsayılanları",
-  "vm-defaults.say": "Yeni bir sanal makine, istekte belirtilen değeri alır; belirtilmemişse sırasıyla projesinin, paketinin ya da kümenin varsayılanını alır. Mevcut sanal makineler değişmez.",
+  "vm-defaults.say": "Yeni bir sanal makine, istekte belirtilen değeri alır; belirtilmemişse sırasıyla projesinin, planının ya da kümenin varsayılanını alır. Mevcut sanal makineler değişmez.",
   "vm-defaults.change": "Değiştir…",
   "vm-defaults.change.label": "Yeni sanal makine varsayılanlarını değiştir",
   "vm-defaults.of-plan": "Varsayılanlar…",

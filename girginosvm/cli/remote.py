@@ -54,7 +54,7 @@ def _fetch_pages(invocation: Invocation, client: Client, console: Console) -> di
         if not next_cursor or (row_limit is not None and len(rows) >= row_limit):
             break
         query["cursor"] = next_cursor
-    rest = {"next": next_cursor, "outdated": page.get("outdated")}
+    rest = {"next": next_cursor} | {name: page.get(name) for name in ("outdated", "selection", "selected_vms")}
     return {"items": rows} | {name: value for name, value in rest.items() if value}
 
 

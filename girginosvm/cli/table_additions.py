@@ -36,7 +36,7 @@ def add_memory_in_use(nodes: list[dict[str, Any]], client: Client) -> None:
 def safety_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
     """Return the lines of `vm show` about failover, backups and firewall. One that cannot be read is left out."""
     lines: dict[str, str] = {}
-    if vm.get("ours") is False:
+    if vm.get("ours") is False or "id" not in vm:
         return lines
     with contextlib.suppress(CliError):
         explanation = client.get(f"/v1/vms/{vm['id']}/ha/explanation").value
@@ -46,21 +46,13 @@ def safety_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
             lines["backups"] = _BACKUP_STATES.get(row["state"], row["state"])
             if problem := row.get("destination_problem"):
                 lines["backups"] += f"; {problem}"
+                lines["destination_problem"] = problem
             lines["last_backup_at"] = row["last_backup_at"] or "never"
     if vm.get("heard") is not False:  # the answer would wait for the VM's node
         with contextlib.suppress(CliError):
             firewall = client.get(f"/v1/vms/{vm['id']}/firewall").value
             lines["firewall"] = f"{firewall['preset'] or 'own rules'} ({firewall['state']})"
     return lines
-
-
-def failing_destinations_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
-    """Return the line that a piped `vm show` gets only while a destination of the VM fails."""
-    with contextlib.suppress(CliError):
-        for row in _backup_status(vm, client) if "id" in vm and vm.get("ours") is not False else ():
-            if problem := row.get("destination_problem"):
-                return {"destination_problem": problem}
-    return {}
 
 
 def _backup_status(vm: dict[str, Any], client: Client) -> list[dict[str, Any]]:

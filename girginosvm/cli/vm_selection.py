@@ -1,4 +1,4 @@
-"""Finds the VMs for ``--filter`` of a command that changes them.
+"""Finds the VMs that ``--tag``, ``--filter`` and the like select for a command that changes them.
 
 A list shows whatever a filter matches. Here a condition is refused if it selects more than it seems to, which is what
 an unset variable or a typing error makes of it.
@@ -7,14 +7,16 @@ an unset variable or a typing error makes of it.
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import LIST_PATHS
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import confirmation
+from girginosvm.cli.display.notes import selection_line
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError, usage_error
+from girginosvm.cli.parsing import selector_options
 from girginosvm.core.parsing.conditions import Condition, parse_condition
 from girginosvm.core.texts.command_names import shown_name
 
@@ -38,12 +40,13 @@ _CHECK_VARIABLE: Final = "in a script, check the variable that it comes from"
 
 
 def select_vms(invocation: Invocation, client: Client, console: Console) -> list[Invocation]:
-    """Return an invocation for each VM that matches ``--filter``. A destructive command in a script needs ``--yes``."""
+    """Return an invocation for each selected VM. A destructive command in a script needs ``--yes``."""
     command, options = invocation.command, invocation.options
-    conditions = _parse(options._filter)
+    query = selector_options.query_of(options)
+    conditions = _parse(query["filter"]) if "filter" in query else []
     for condition in conditions:
         _check_condition(condition)
-    names = _find_names(options._filter, client)
+    names = _find_names(query, conditions, client, console)
     for condition in conditions:
         if condition.operator == "!=" and not _is_known(condition.field, condition.value, client):
             detail = f"the condition {str(condition)!r} excludes no VM: none has {condition.value!r} there"
@@ -105,12 +108,30 @@ def _has_rows(client: Client, path: str, condition: str) -> bool:
     return bool(client.get(path, {"filter": condition, "limit": 1}).value["items"])
 
 
-def _find_names(text: str, client: Client) -> list[str]:
-    names, cursor = list[str](), ""
-    while cursor or not names:
-        page = client.get("/v1/vms", {"filter": text, "limit": 1000, "cursor": cursor}).value
-        names += [f"{vm['project']}/{vm['name']}" for vm in page["items"]]
-        cursor = page["next"]
+def _find_names(query: dict[str, str], conditions: list[Condition], client: Client, console: Console) -> list[str]:
+    page = client.get("/v1/vms", {**query, "limit": 1000}).value
+    vms = list(page["items"])
+    while page["next"]:
+        page = client.get("/v1/vms", {**query, "limit": 1000, "cursor": page["next"]}).value
+        vms += page["items"]
+    if others := [vm["name"] for vm in vms if not _has_tags_as_typed(vm, conditions)]:
+        text = f"Note: these VMs are left out, since their tag has another letter case: {', '.join(others)}."
+        console.print_message(f"{text} To include them, use --tag.")
+    names = [f"{vm['project']}/{vm['name']}" for vm in vms if _has_tags_as_typed(vm, conditions)]
+    if "selection" not in page:
         if not names:
-            raise CliError("Missing", "vm-missing", f"no VM matches the filter {text!r}")
+            raise CliError("Missing", "vm-missing", f"no VM matches the filter {query['filter']!r}")
+    elif names:
+        console.print_message(selection_line(page["selection"], len(names), query.get("filter", "")))
+    else:
+        filtered = f" that match the filter {query['filter']!r}" if "filter" in query else ""
+        detail = f"there are no {page['selection']}{filtered}"
+        raise CliError(
+            "Missing", "vm-missing", detail, hint=f"{console.prog} vm list --fields name,project,node,plan,tags"
+        )
     return names
+
+
+def _has_tags_as_typed(vm: dict[str, Any], conditions: list[Condition]) -> bool:
+    """Return whether release 0.4.0 would have selected a VM, too. A script must not begin to delete further VMs."""
+    return all(value in vm["tags"] for field, operator, value in conditions if (field, operator) == ("tags", "="))

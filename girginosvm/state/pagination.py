@@ -19,6 +19,7 @@ import msgspec
 from girginosvm.core.action import ListParameters
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.conditions import Condition, parse_condition
+from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
@@ -228,6 +229,8 @@ def _parse_condition(text: str, columns: dict[str, str]) -> Condition:
 def _to_sql(condition: Condition, fields: ListFields, has_numbers: Callable[[str], bool]) -> SqlCondition:
     field, operator, value = condition
     column, is_number = fields.columns[field], field in fields.numbers
+    if field == "tags" and operator in ("=", "!=", "~"):
+        column, value = f"lower({column})", normal_tag(value)
     stored = _parse_time_ms(field, value) if column.endswith("_ms") else value
     if operator == "~":  # LIKE ignores the case of ASCII letters
         pattern = "%" + _LIKE_WILDCARD.sub(r"\\\g<0>", value) + "%"

@@ -130,7 +130,8 @@ def test_released_name_of_an_option_gives_the_same_request_and_is_not_in_the_hel
             parse(command, [*words, *example_words(field, flag, file)], "", argparse.HelpFormatter).values
             for flag in (field["flag"], field["former_flag"])
         )
-        assert field["name"] in new and new == old, command["name"]
+        assert field["name"] in new, command["name"]
+        assert new == old, command["name"]
         assert field["former_flag"] not in [each["flag"] for each in options_of(command)], command["name"]
 
 

@@ -50,6 +50,8 @@ def test_copy_survives_a_kill_and_replaces_a_lost_destination(node: BackupNode, 
     shutil.rmtree(node.share / backup["repository"])
     restored = node.finish("POST", f"/v1/vm-backups/{backup['id']}/restore", name="copy")
     assert restored["ended"]["state"] == "done", restored
+    (remark,) = node.call("GET", f"/v1/operations/{restored['operation']}")["remarks"]
+    assert remark["says"].endswith("at destination nas, so it was read from destination second")
     (path,) = (path for path in node.host_state()["volumes"] if restored["vm"] in path)
     assert node.host_state()["contents"][path] == "tuesday"
 

@@ -110,7 +110,7 @@ async def test_provider_with_the_settings_of_an_earlier_release_lets_nobody_else
     assert [await log_in(ad, name) for name in names] == ["role-missing", *["sign-in-failed"] * 3, "ada@ad admin"]
     assert "counts only with --primary-group" in ad.log.getvalue()
     assert (await ad.run("auth provider test ad --user lin")).uncounted_group == f"cn=vm-admins,cn=Users,{BASE_DN}"
-    assert "--domains does not list" in await ad.failure_of("auth provider test ad --user 'EXAMPLE\\ada'")
+    assert "--login-domain does not list" in await ad.failure_of("auth provider test ad --user 'EXAMPLE\\ada'")
 
 
 async def test_primary_group_of_active_directory_is_not_taken_from_gid_number(ad: Reader) -> None:

@@ -92,10 +92,10 @@ def test_command_line_recovers_after_confirmation(start_node: StartNode) -> None
     result = run_cli("cluster", "recover")
     assert result.returncode == 0, result.stderr
     assert "n1 (unreachable)" in result.stdout
-    assert "--without n1 --proof" in result.stdout
+    assert "--lost-node n1 --proof" in result.stdout
     result = run_cli("cluster", "recover", "--without", "n1")
     assert (result.returncode, "(proof-missing)" in result.stderr) == (10, True)
-    assert "--without n1 --proof" in result.stderr
+    assert "--lost-node n1 --proof" in result.stderr
     result = run_cli("cluster", "recover", "--without", "n1", "--proof", PROOF, "--dry-run")
     assert result.returncode == 0
     assert not recovery_events(second)

@@ -284,9 +284,12 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     page.get_by_role("link", name="Policies").click()
     press(page, "Create policy…")
     page.get_by_label("All VMs").uncheck()
-    submit(page, name="nightly", vms="web", projects="shop", keep_weekly="")
+    page.get_by_text("Add single VMs").click()
+    page.locator(".vm-choice").get_by_label("web", exact=True).check()
+    expect(page.locator(".selected-vms")).to_have_text("Selected: the VM web (1 now)")
+    submit(page, name="nightly", projects="shop", keep_weekly="")
     line = page.locator(".entry-line")
-    expect(line).to_contain_text("VMs selected now: 1")
+    expect(line).to_contain_text("the VM web, and also VMs in the project shop (1 now)")
     created = node.call("GET", "/v1/backup-policies/nightly")
     assert (created["keep_daily"], created["keep_weekly"], created["center"]) == (7, 0, True)
 
@@ -298,7 +301,10 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     expect(page.locator("dialog [name=keep_inherited], dialog [name=keep_utc_days]")).to_have_count(0)
     changes = {"window": "2h", "keep_deleted": "90d", "time_zone": "Europe/Istanbul", "keep_within": "2d"}
     submit(page, tags="gold", **changes)
-    assert node.call("GET", "/v1/backup-policies/nightly") == created | changes | {"tags": ["gold"]}
+    changed = node.call("GET", "/v1/backup-policies/nightly")
+    words = "the VM web, and also VMs with the tag gold or in the project shop"
+    changes |= {"tags": ["gold"], "selection": words, "selection_said": changed["selection_said"]}
+    assert changed == created | changes
     expect(line).to_contain_text("deleted VMs: kept for 90 d")
 
     press(line, "Run now…")

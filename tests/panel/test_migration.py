@@ -18,7 +18,7 @@ def test_vm_is_moved_to_chosen_node_and_can_be_cancelled(open_page: Any, daemon:
     page.get_by_role("button", name="More for").click()
     page.get_by_role("menuitem", name="Migrate…").click()
     dialog = page.get_by_role("alertdialog")
-    expect(dialog).to_contain_text("--target n2")
+    expect(dialog).to_contain_text("--node n2")
     dialog.get_by_role("button", name="Migrate ").click()
     expect(page.get_by_text("is migrating to n2")).to_be_visible()
     assert (len(sent), sent.last()) == (1, ("POST", "/v1/vms/vm-00021/migrate", {"target": "n2"}))

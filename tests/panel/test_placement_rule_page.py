@@ -26,7 +26,9 @@ def test_rule_is_created_refused_changed_disabled_and_deleted(chromium, start_no
         press(page, "Create rule…")
         dialog.get_by_label("Name", exact=True).fill("shop")
         dialog.get_by_label("The VMs run").select_option("apart")
-        dialog.get_by_label("VMs", exact=True).fill("web, db")
+        dialog.get_by_text("Add single VMs").click()
+        dialog.get_by_label("Select all").check()
+        expect(dialog).to_contain_text("Selected: the VMs db, web (2 now)")
         dialog.get_by_role("button", name="Create rule").click()
         expect(dialog).to_contain_text("need a node each")
         faults = check(page, "placement-dialog")
@@ -41,8 +43,12 @@ def test_rule_is_created_refused_changed_disabled_and_deleted(chromium, start_no
 
         page.get_by_role("button", name="Change… shop").click()
         dialog.get_by_label("The VMs run").select_option("on")
-        for label, text in (("Nodes", "n1"), ("VMs", ""), ("Tags", "Shop")):
+        dialog.get_by_label("Select all").uncheck()
+        for label, text in (("Nodes", "n1"), ("Tags", "Shop"), ("Projects", "default")):
             dialog.get_by_label(label, exact=True).fill(text)
+        dialog.get_by_label("A VM must meet").select_option("any")
+        expect(dialog).to_contain_text("VMs with the tag Shop or in the project default (2 now)")
+        dialog.get_by_label("A VM must meet").select_option("all")
         dialog.get_by_label("Soft rule").uncheck()
         submit(page)
         expect(entry).to_contain_text("Selects no VM")

@@ -105,7 +105,7 @@ def migrate_to_older_processor(page: Page, node: Node, base: str, vm: str) -> No
     expect(page.locator("input[name=target]")).to_be_disabled()
     page.get_by_label("Ignore missing CPU features").check()
     page.locator("input[name=target]").check()
-    expect(page.locator("dialog[open] pre").first).to_contain_text("--target n2 --ignore-cpu-features")
+    expect(page.locator("dialog[open] pre").first).to_contain_text("--node n2 --ignore-cpu-features")
     submit(page)
     node.wait_for(f"/v1/vms/{vm}", lambda reply: reply["node"] == "n2" and reply["pending"] is None)
 

@@ -53,7 +53,7 @@ def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: A
     page.get_by_role("button", name="Protect on a chosen node…").click()
     dialog = page.get_by_role("alertdialog")
     dialog.get_by_label("Node").select_option("n3")
-    expect(dialog).to_contain_text("--target n3")
+    expect(dialog).to_contain_text("--node n3")
     dialog.get_by_role("button", name="Protect").click()
     expect(dialog).to_have_count(0)
     assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})

@@ -19,6 +19,8 @@ def record_placement_rules(log: LogRecorder) -> None:
     log.expect_refusal("rule-forbids", CreateVm(name="ruled-2", **fields))
     log.expect_refusal("rule-impossible", CreatePlacementRule(name="pair", tags=("ruled",), together=True))
     log.run(ChangePlacementRule(rule=apart, soft=True))
+    if log.engine.reader.level >= 5:
+        log.run(ChangePlacementRule(rule=apart, match="any"))
     second = log.run(CreateVm(name="ruled-2", **fields))["vm"]
     log.run(DeletePlacementRule(rule=apart))
     for vm in (first, second):

@@ -65,8 +65,6 @@ export default {
   "protect.say": "A protected VM has a standby node, where it restarts if its host fails. Disks on Ceph or NFS stay where they are. Local disks are copied to that node: the VM keeps running, and pauses for a moment at the end. If no node has room, the VM waits for one.",
   "protect.disarmed": "Automatic failover is off. The VMs restart by themselves only after it is switched on.",
   "protect.few-nodes": "Replication needs two nodes, and automatic failover three. The third can be a witness.",
-  "protect.filter": "Name, node, project or tag",
-  "protect.no-match": "No VM matches.",
   "protect.nothing": "There is no VM without a standby node.",
   "protect.do": "Protect",
   "protect.continues": "The cluster now gives each VM a standby node. The page “High availability” shows the progress.",

@@ -65,8 +65,6 @@ export default {
   "protect.say": "Korunan sanal makinenin bir standby düğümü olur; sunucusu arızalanırsa orada yeniden başlar. Ceph veya NFS üzerindeki diskler yerinde kalır. Yerel diskler o düğüme kopyalanır; makine çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar. Hiçbir düğümde yer yoksa yer açılana kadar bekler.",
   "protect.disarmed": "Otomatik yük devretme kapalı. Sanal makineler ancak bu özellik açıldıktan sonra kendiliğinden yeniden başlar.",
   "protect.few-nodes": "Replikasyon için iki, otomatik yük devretme için üç düğüm gerekir. Üçüncüsü bir tanık olabilir.",
-  "protect.filter": "Ad, düğüm, proje veya etiket",
-  "protect.no-match": "Eşleşen sanal makine yok.",
   "protect.nothing": "Standby düğümü olmayan sanal makine yok.",
   "protect.do": "Koru",
   "protect.continues": "Küme şimdi her sanal makineye bir standby düğüm atıyor. İlerlemeyi “Yüksek erişilebilirlik” sayfasından izleyebilirsiniz.",

@@ -1,6 +1,6 @@
 // What the command palette finds besides names: tags, projects and customers, and VMs that its list does not have yet.
 import { icon } from "../components/dom.js";
-import { hasAllWords } from "../components/frame/search_words.js";
+import { hasAllWords, plain } from "../components/frame/search_words.js";
 import { get } from "../http.js";
 import { number, t } from "../i18n.js";
 import { isAllowed } from "../permissions.js";
@@ -51,7 +51,7 @@ export async function askServer(query, address) {
 function tagLines(query, furtherVms) {
   const counts = new Map();
   for (const { tags = [] } of [...rowsOf("vms").values(), ...furtherVms])
-    for (const tag of tags) counts.set(tag, (counts.get(tag) ?? 0) + 1);
+    for (const tag of new Set(tags.map(plain))) counts.set(tag, (counts.get(tag) ?? 0) + 1);
   const { loaded, partial } = loadState("vms");
   return [...counts]
     .filter(([tag]) => hasAllWords(tag, query))

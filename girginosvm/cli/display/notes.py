@@ -42,6 +42,12 @@ def without_needless_fields(command: str, result: Any) -> Any:
     return {name: item for name, item in result.items() if name != "warnings" and (name != "repeat" or item)}
 
 
+def selection_line(selection: str, count: int, filter_text: str = "") -> str:
+    """Return the sentence that says which VMs a list, batch, rule or policy selects, and how many these are."""
+    filtered = f", filtered by {filter_text}" if filter_text else ""
+    return f"Selected: {selection}{filtered} ({count} {'VM' if count == 1 else 'VMs'} now)."
+
+
 def request_notes(command: str, values: dict[str, Any]) -> list[str]:
     """Return the paragraphs that follow a result because of what was asked for."""
     if command in ("quota set", "quota default set", "customer quota"):  # a number may have been given without a unit

@@ -302,12 +302,15 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup key rm": "The recovery key {id} was removed.",
     "backup key rotate": "The recovery key {id} was created.",
     "backup key set": "The setting for rotations of the recovery key was stored.",
-    "placement rule create": "The placement rule {name} was created. VMs: {selected_vms}; state: {state}[ ({detail})].",
+    "placement rule create": "The placement rule {name} was created.[ It selects {selection}.] "
+    "VMs now: {selected_vms}; state: {state}[ ({detail})].",
     "placement rule delete": "The placement rule {name} was deleted. Its VMs stay where they are.",
-    "placement rule set": "The placement rule {name} was changed. VMs: {selected_vms}; state: {state}[ ({detail})].",
+    "placement rule set": "The placement rule {name} was changed.[ It selects {selection}.] "
+    "VMs now: {selected_vms}; state: {state}[ ({detail})].",
     "backup policy rm": "The backup policy {policy} was deleted. Its backups stay.",
     "backup policy run": "The backup policy {name} has begun. To follow it: girginosvm backup policy show {name}",
-    "backup policy set": "The backup policy {name} was stored.[ It runs next at {next_at}.]",
+    "backup policy set": "The backup policy {name} was stored.[ It selects {selection}.] "
+    "VMs now: {selected_vms}.[ It runs next at {next_at}.]",
     "backup report set": "The report on backups was set for channel {name}.[ The next one is sent at {next_at}.]",
     "backup rm": "The backup {name} was deleted. To see whether it can be brought back: girginosvm backup deleted list",
     "backup run": "The center was backed up as {name}.",

@@ -9,7 +9,7 @@ from typing import Final
 
 from girginosvm.cli.commands import DAEMONS, CliCommand, CommandField, Family, summary_of
 from girginosvm.cli.help import topics
-from girginosvm.cli.parsing import aliases, command_parser, option_names
+from girginosvm.cli.parsing import aliases, command_parser, option_names, selector_options
 
 _INTRODUCTION: Final = """# Command reference
 
@@ -33,6 +33,10 @@ def reference(commands: Sequence[CliCommand]) -> str:
     blocks += ["## Common options", "Every command accepts these options.", _table(vm_delete["global options"])]
     blocks += ["A command that changes something names those of the following ones that it accepts."]
     blocks += [_table(vm_delete["request options"])]
+    blocks += [
+        "A command that changes VMs can select them instead of naming them.",
+        _table(vm_delete[selector_options.TITLE]),
+    ]
     for topic, members in grouped.items():
         blocks += [f"## {topic}", *(block for family in members for block in _describe_family(family))]
     services = [f"| `{name}` | {summary}. |" for name, summary in DAEMONS]
@@ -55,7 +59,7 @@ def _describe(command: CliCommand) -> Iterator[str]:
     yield _escape(f"{command['summary']}. {command['doc']}".strip())
     if own := [*groups["arguments"], *groups["options"]]:
         yield _table(own, command["fields"])
-    if common := groups.get("request options"):
+    if common := [*groups.get(selector_options.TITLE, ()), *groups.get("request options", ())]:
         yield f"It also accepts {', '.join(f'`{action.option_strings[0]}`' for action in common)}."
     if other_names := aliases.other_names(command["name"]):
         yield f"Other names: {', '.join(f'`{other}`' for other in other_names)}."

@@ -10,11 +10,12 @@ from typing import Any
 
 from girginosvm.cli.commands import CliCommand, CommandField, Invocation
 from girginosvm.cli.errors import usage_error
-from girginosvm.cli.parsing import option_names, secret_input
+from girginosvm.cli.parsing import option_names, secret_input, selector_options
 from girginosvm.cli.parsing.command_parser import (
     REMOVED_IF_EMPTY,
     accepts_several,
     build_parser,
+    is_selector_parameter,
     may_be_empty,
     usage_of,
 )
@@ -47,9 +48,8 @@ def parse(
         from girginosvm.cli.parsing.suggestions import unknown_argument  # for mistakes only
 
         raise unknown_argument(unknown_word, parser, command, options)
-    if (text := getattr(options, "_filter", None)) is not None:
-        if "vm" in values or not text.strip():
-            raise usage_error("--filter needs a condition, and cannot be combined with names", f"{parser.prog} --help")
+    if selector_options.query_of(options):
+        selector_options.check(options, parser.prog, has_names="vm" in values)
         values["vm"] = "*"  # until the VMs are known
     if (since := getattr(options, "_since", None)) is not None:
         from girginosvm.cli.parsing.event_times import with_since  # rarely needed
@@ -57,6 +57,8 @@ def parse(
         values["filter"] = with_since(values.get("filter", ""), since, parser.prog)
     _check_required(command, values, options, parser.prog)
     for field in command["fields"]:
+        if field["name"] in values and is_selector_parameter(command, field):
+            selector_options.refuse_empty(field["flag"], values[field["name"]])
         if field["type"] == "list" and field["name"] in values and command["name"] != "vm exec":
             values[field["name"]] = _list_items(command, field, values[field["name"]], parser.prog)
     options._why = getattr(options, "_why", None) or ""

@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn
 from girginosvm.cli.commands import HOST_RUNS, CliCommand, CommandField, can_confirm
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import usage_error
-from girginosvm.cli.parsing import aliases, option_names
+from girginosvm.cli.parsing import aliases, option_names, selector_options
 from girginosvm.cli.parsing.field_values import converter, is_secret, parse_seconds
 from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreLast, StoreOnce, StoreOnceNotEmpty
 from girginosvm.core.parsing.text import fold_case
@@ -162,6 +162,8 @@ def build_parser(
         elif not is_positional or f"--{field['flag']}" not in global_flags():
             _add_option(option_group, command, field, only_options=only_options)
     _add_local_options(option_group, command)
+    if accepts_filter(command):
+        selector_options.add_options(parser, command)
     if command["kind"] == "stream" and command["method"] != "GET":
         option_group.add_argument(
             "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"
@@ -186,9 +188,6 @@ def _add_selector(parser: argparse.ArgumentParser, command: CliCommand) -> None:
 
 def _add_local_options(option_group: argparse._ArgumentGroup, command: CliCommand) -> None:
     """Add the options that the command line handles itself, so that the request has no field for them."""
-    if accepts_filter(command):
-        filter_help = "instead of names: all VMs that `vm list --filter` shows with it"
-        option_group.add_argument("--filter", dest="_filter", action=JoinWithCommas, metavar="FILTER", help=filter_help)
     if writes_file(command):
         output_help = "download PATH to this new file, a directory as a tar file; - is standard output"
         if "export" in command["name"]:
@@ -280,7 +279,7 @@ def writes_file(command: CliCommand) -> bool:
 
 
 def accepts_filter(command: CliCommand) -> bool:
-    """Return whether the command can be given a filter for VMs instead of their names."""
+    """Return whether the command can be given a selection of VMs instead of their names."""
     return accepts_several(command) and command["positionals"] == ["vm"] and bool(command["fields"][0].get("ref"))
 
 
@@ -351,7 +350,7 @@ def _add_option(
         settings["action"] = "append"
     elif field["name"] == "memory_mb":  # scripts override a default in this way; it selects nothing, and can be undone
         settings["action"] = StoreLast
-    elif field["name"] == "filter":
+    elif field["name"] == "filter" or is_selector_parameter(command, field):
         settings["action"] = JoinWithCommas
     elif field["type"] != "bool" and may_be_empty(command, field):
         settings["action"] = StoreOnce
@@ -373,6 +372,11 @@ def _add_option(
         group.add_argument(
             *flags, dest=f"_file_{field['name']}", metavar="FILE", help="file with it; - is standard input"
         )
+
+
+def is_selector_parameter(command: CliCommand, field: CommandField) -> bool:
+    """Return whether an option of `vm list` selects VMs. Its values are one text, separated by commas."""
+    return command["name"] == "vm list" and field["name"] in (*selector_options.PARAMETERS, "vms")
 
 
 def secret_file_flags(field: CommandField) -> list[str]:

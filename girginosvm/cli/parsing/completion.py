@@ -22,10 +22,11 @@ from girginosvm.cli.commands import (
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import CliError
-from girginosvm.cli.parsing import aliases, backup_names, host_names
+from girginosvm.cli.parsing import aliases, backup_names, host_names, selector_options
 from girginosvm.cli.parsing.command_parser import (
     FORMAT_FLAGS,
     HIDDEN_FIELDS,
+    accepts_filter,
     accepts_several,
     global_flags,
     secret_file_flags,
@@ -134,6 +135,8 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
     flags += [(flag, "file with it") for field in command["fields"] for flag in secret_file_flags(field)]
     if command["kind"] == "stream" and command["method"] != "GET":
         flags.append(("--file", "file to send"))
+    if accepts_filter(command) and (conditions := selector_options.flags_of(command)):
+        flags += [(f"--{flag}", "select VMs instead of naming them") for flag in (*conditions, "match")]
     if writes_file(command):
         flags.append(("--output", "file to write"))
     if command["name"] == "vm console":

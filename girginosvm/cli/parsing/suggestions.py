@@ -29,6 +29,7 @@ _COMMAND_ALIASES: Final = {
     **dict.fromkeys(("snapshot", "snapshot create"), "vm snapshot create"),
     **dict.fromkeys(("vm rollback", "vm snapshot rollback", "vm snapshot restore"), "vm snapshot revert"),
     "snapshot list": "vm snapshot list",
+    **dict.fromkeys(("backup create", "backup add", "vm backup create", "vm backup add"), "vm backup run"),
     "vm backup deleted": "backup deleted list",
     "vm copy": "vm clone",
     "vm attach": "vm disk add",

@@ -77,6 +77,7 @@ def with_policy_settings(invocation: Invocation, client: Client, console: Consol
         return answer
     kept = ("last", "hourly", "daily", "weekly", "monthly", "yearly", "within")
     names = [*(f"keep_{name}" for name in kept), "time_zone", "verify", "copy_to", "copy_keep"]
+    names += ["match", "selection", "selected_vms"]
     settings = {name: policy[name] for name in names if name in policy}
     return {name: value for name, value in answer.items() if name not in settings} | settings
 
@@ -85,6 +86,24 @@ def with_shown_join_command(invocation: Invocation, client: Client, console: Con
     """Give a person the join command under its shown name. Scripts get the released answer."""
     if console.has_reader(invocation) and "command" in answer:
         return answer | {"command": answer["command"].replace("membership join", "cluster join")}
+    return answer
+
+
+def note_default_match(invocation: Invocation, client: Client, console: Console, answer: Answer) -> None:
+    """Say that a policy has combined its conditions with "or", since lists and rules combine them with "and"."""
+    given = [name for name in ("tags", "projects", "plans") if invocation.values.get(name)]
+    if len(given) > 1 and "match" not in invocation.values:
+        console.print_message(
+            "Note: without --match, a policy backs up each VM that meets any of the options. "
+            "To back up only the VMs that meet all of them, as `vm list` selects them, add --match all."
+        )
+
+
+def with_new_name(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
+    """Add the new name of a renamed VM to its fields, where `vm` and `name` may have the former one."""
+    is_renamed = isinstance(answer, dict) and invocation.values.get("name")
+    if is_renamed and invocation.is_table and not console.has_reader(invocation):
+        return answer | {"new_name": invocation.values["name"]}
     return answer
 
 

@@ -7,7 +7,7 @@ from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import exit_code_of
-from girginosvm.cli.parsing import backup_names
+from girginosvm.cli.parsing import backup_names, selector_options
 from girginosvm.cli.running.steps import find_step
 
 
@@ -27,12 +27,12 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
 
 
 def _run_change(invocation: Invocation, client: Client, console: Console) -> int:
-    invocations, has_filter = invocation.for_each_name(), getattr(invocation.options, "_filter", None)
-    if len(invocations) == 1 and not has_filter:
+    invocations, selection = invocation.for_each_name(), selector_options.query_of(invocation.options)
+    if len(invocations) == 1 and not selection:
         return remote.execute(invocation, client, console)
     from girginosvm.cli import batch, vm_selection  # rarely needed
 
-    invocations = vm_selection.select_vms(invocation, client, console) if has_filter else invocations
+    invocations = vm_selection.select_vms(invocation, client, console) if selection else invocations
     return batch.execute_all(invocations, client, console)
 
 

@@ -45,6 +45,7 @@ STEPS: Final[dict[str, Steps]] = {
     "backup policy set": {
         "prepare": "display.policy_change:prepare",
         "complete": "running.changes:with_policy_settings",
+        "add_notes": "running.changes:note_default_match",
     },
     "backup scan": {"complete": "running.changes:with_scan_counts"},
     "checklist dismiss": {"add_notes": "running.changes:note_absent_line"},
@@ -124,6 +125,7 @@ STEPS: Final[dict[str, Steps]] = {
     "vm migrate": {"complete": "running.changes:with_target_name"},
     "vm placement": {"add_notes": "running.new_vms:note_preview"},
     "vm recover": {"prepare": "recovery:prepare"},
+    "vm set": {"complete": "running.changes:with_new_name"},
     "vm show": {"complete": "running.views:with_safety"},
     "vm snapshot revert": {"refuse": "running.questions:refuse_foreign_snapshot"},
     "vm suspend": {"prepare": "running.questions:ask_before_suspension"},

@@ -9,6 +9,7 @@ from girginosvm.cli import local, table_additions
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.cells import escape_control_characters
+from girginosvm.cli.display.notes import selection_line
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
 
@@ -70,9 +71,10 @@ def with_safety(invocation: Invocation, client: Client, console: Console, answer
     protection = answer.pop("protection", None)
     if protection:  # for a user who may not ask `ha explain`
         answer["failover"] = "; ".join(filter(None, (protection["state"], protection["detail"])))
+    lines = table_additions.safety_of(answer, client)
     if console.has_reader(invocation):
-        return answer | table_additions.safety_of(answer, client)
-    return answer | table_additions.failing_destinations_of(answer, client)
+        lines.pop("destination_problem", None)  # the line about backups has it
+    return answer | lines
 
 
 def without_outdated_facts(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
@@ -83,7 +85,11 @@ def without_outdated_facts(invocation: Invocation, client: Client, console: Cons
 
 
 def waiting_changes(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
-    """Name the VMs whose changes wait for a reboot."""
+    """Say which VMs were selected, and name the VMs whose changes wait for a reboot."""
+    if invocation.is_table and "selection" in answer:
+        text = invocation.values.get("filter", "")
+        count = len(answer["items"]) if text else answer.get("selected_vms", 0)
+        _print_notes(console, selection_line(answer["selection"], count, text))
     if invocation.is_table:
         _print_notes(console, table_additions.restart_note(answer["items"]))
 

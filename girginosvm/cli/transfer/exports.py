@@ -14,6 +14,7 @@ from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError, usage_error
+from girginosvm.cli.parsing import selector_options
 
 
 def download(invocation: Invocation, client: Client, console: Console) -> int:
@@ -30,7 +31,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
     target = invocation.options._output
     if (
         invocation.options._no_wait
-        or getattr(invocation.options, "_filter", None)
+        or selector_options.query_of(invocation.options)
         or len(invocation.for_each_name()) > 1
     ):
         raise usage_error("--output takes one VM, and waits for its export", "leave out --output")

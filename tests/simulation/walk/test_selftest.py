@@ -11,10 +11,11 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Problem
 from girginosvm.features.backup.policy.records import Selection
-from girginosvm.features.backup.policy.selection import count_vms, selected
+from girginosvm.features.backup.policy.selection import selected
 from girginosvm.features.monitoring.alert.rules import RULES
 from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.hypervisor.fake.pools import FakePlaces
 from tests.simulation.branches import Branches
 from tests.simulation.walk import backups, incidents, invariants

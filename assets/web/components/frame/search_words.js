@@ -1,7 +1,7 @@
 // Compares what is typed into the command palette with the names of pages and actions.
 
 // Without case and accents, so that "kullanici" finds "Kullanıcılar", and "islem" finds "İşlemler".
-const plain = (text) => text.toLowerCase().normalize("NFD").replace(/\p{M}/gu, "").replaceAll("ı", "i");
+export const plain = (text) => text.toLowerCase().normalize("NFD").replace(/\p{M}/gu, "").replaceAll("ı", "i");
 
 /** Whether each word of `query` occurs in `text`. */
 export function hasAllWords(text, query) {

@@ -1,14 +1,16 @@
 // Buttons that filter a list by one property each.
 import { t } from "../../i18n.js";
 import { h, icon } from "../dom.js";
+import { plain } from "../frame/search_words.js";
 import { picker } from "./picker.js";
 import { compare } from "./table.js";
 
 /** The values of a property in a row, as texts. A property such as the tags has several. */
-const valuesOf = (chip, row) => [chip.value(row) ?? []].flat().map(String);
+const valuesOf = (chip, row) => [chip.value(row) ?? []].flat().map((value) => normal(chip, String(value)));
+const normal = (chip, text) => (chip.ignoresCase ? plain(text) : text);
 
 /**
- * `chips`: [{id, label, value(row), valueText(value), isRare}]; a rare one is under "More" until it is used. `rows()`:
+ * `chips`: [{id, label, value(row), valueText(value), isRare, ignoresCase}]; a rare one is under "More" until it is used. `rows()`:
  * all rows of the list. `onChange(values)`: called with the user's choice. Returns {element, values, matches(row),
  * set(valueOf)}; `values` has the chosen value of each chip by its id.
  */
@@ -37,8 +39,8 @@ export function filterChips(chips, rows, onChange) {
           .filter(Boolean)
           .map((value) => ({
             text: valueText(chip, value),
-            isChecked: value === current,
-            action: () => choose(chip, value === current ? "" : value),
+            isChecked: value === normal(chip, current),
+            action: () => choose(chip, value === normal(chip, current) ? "" : value),
           }))
           .sort((a, b) => compare(a.text, b.text)),
       commands: () => (current ? [{ text: t("filter.any"), icon: "x", action: () => choose(chip, "") }] : []),
@@ -71,7 +73,7 @@ export function filterChips(chips, rows, onChange) {
   return {
     element,
     values,
-    matches: (row) => chosen.every((chip) => valuesOf(chip, row).includes(values[chip.id])),
+    matches: (row) => chosen.every((chip) => valuesOf(chip, row).includes(normal(chip, values[chip.id]))),
     /** Take the value of each chip from `valueOf(id)`. */
     set(valueOf) {
       const previous = JSON.stringify(values);

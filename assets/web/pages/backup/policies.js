@@ -2,6 +2,7 @@
 import { fact } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { SELECTOR_LISTS, selectionRequest, selectionText, selectorField } from "../../components/forms/vm_selector.js";
 import { detail, dotted, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
@@ -18,12 +19,11 @@ import { TIME_FIELDS, windowTimes } from "./policy_times.js";
 
 await loadTexts("checklist");
 
-const SELECTORS = ["projects", "tags", "vms"];
 const RULES = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
 const COUNTS = RULES.map((rule) => `keep_${rule}`);
 const FIELDS_BY_GROUP = {
   what: ["destination"],
-  selection: ["all_vms", ...SELECTORS, "plans"],
+  selection: ["selection"],
   window: TIME_FIELDS,
   retention: [...COUNTS, "keep_within", "time_zone", "keep_deleted", "keep_inherited", "keep_utc_days"],
   copies: ["copy_to", "copy_keep"],
@@ -38,9 +38,7 @@ const NEW_POLICY = {
   keep_weekly: 4,
 };
 const EMPTY_POLICY = {
-  ...Object.fromEntries(SELECTORS.map((name) => [name, []])),
   ...Object.fromEntries(COUNTS.map((name) => [name, 0])),
-  plans: [],
   bandwidth_mib_s: 0,
   keep_within: "24h",
   time_zone: "UTC",
@@ -60,6 +58,7 @@ function formOf(policy, choices, times) {
       const key = name === "destination" ? name : `policy-${name}`;
       overrides[name] = times.fields[name] ?? { "x-form": { label: key, hint: key, group }, default: policy[name] };
     }
+  overrides.selection = selectorField(policy, { group: "selection", hasAll: true, accepts: (vm) => !vm.adopted });
   overrides.destination.choices = choices;
   overrides.copy_to.choices = [["", t("policy.no-copies")], ...choices];
   // A restore, another destination or an upgrade switches these on, and the form only lets the user switch them off.
@@ -74,22 +73,20 @@ function formOf(policy, choices, times) {
 const foldedText = (values) =>
   [t("policy.folded", { keeps: retentionText(values) }), values.center && t("policy.folded.center")].filter(Boolean).join(" ");
 
-/** The values to send. One selector replaces the whole selection, so the unchanged ones go with it. */
-function withSelection(policy, changes) {
+/** The values to send. A changed selection is sent as a whole. */
+function withSelection(policy, { selection, ...changes }) {
   // An emptied number is 0: no limit, or no rule.
   const values = Object.fromEntries(Object.entries(changes).map(([name, value]) => [name, value ?? 0]));
   if ("copy_to" in values && !values.copy_to) {
     for (const name of ["copy_to", "copy_keep"]) delete values[name];
     values.copy = false;
   }
-  if (!["all_vms", ...SELECTORS].some((name) => name in values)) return values;
-  const next = { ...policy, ...values };
-  const used = next.all_vms ? [] : SELECTORS.filter((name) => next[name].length);
-  for (const name of ["all_vms", ...SELECTORS]) delete values[name];
-  const selection = used.length
-    ? Object.fromEntries(used.map((name) => [name, next[name]]))
-    : { all_vms: next.all_vms };
-  return { ...values, ...selection };
+  if (!selection) return values;
+  // A policy that is sent lists without `match` takes the VMs that meet any of them.
+  const lists = selectionRequest(selection, { plans: policy.plans, match: "any" });
+  const hasLists = SELECTOR_LISTS.some((name) => name !== "plans" && selection[name].length);
+  delete values.all_vms;
+  return { ...values, ...lists, ...(!hasLists && { all_vms: selection.all_vms }) };
 }
 
 async function create(policies, choices, { destination = choices[0][0], isGuided = false }) {
@@ -106,7 +103,7 @@ async function create(policies, choices, { destination = choices[0][0], isGuided
     "policy-create",
     {},
     {
-      extraFields: { ...times.extraFields, run_now: { type: "boolean", default: runsNow, "x-form": runNow } },
+      extraFields: { ...times.extraFields, selection: {}, run_now: { type: "boolean", default: runsNow, "x-form": runNow } },
       formOptions: {
         ...form,
         only: [...form.only, "run_now"],
@@ -140,7 +137,7 @@ async function change(policy, choices) {
   const times = windowTimes(policy.cron);
   await keyedDialog("SetBackupPolicy", "policy-change", policy, {
     fixed: { name: policy.name },
-    extraFields: times.extraFields,
+    extraFields: { ...times.extraFields, selection: {} },
     formOptions: formOf(policy, choices, times),
     adjust: (changes) => withSelection(policy, times.adjust(changes)),
     isReady: (values) => Object.keys(values).length > 0 && values.cron !== "",
@@ -151,16 +148,6 @@ async function change(policy, choices) {
 
 /** Ask whether to open the window of a policy now. */
 export const runPolicy = (policy) => keyedDialog("RunBackupPolicy", "policy-run", policy, { fixed: { policy: policy.name } });
-
-function selectionText(policy) {
-  const lists = [...SELECTORS, "plans"].filter((name) => policy[name]?.length);
-  return [
-    policy.all_vms && t("policy.all-vms"),
-    ...lists.map((name) => `${t(`field.policy-${name}`)}: ${policy[name].join(", ")}`),
-    policy.center && t("policy.center"),
-    t("policy.selected", { n: number(policy.selected_vms) }),
-  ];
-}
 
 function retentionText(policy) {
   const rules = RULES.filter((rule) => policy[`keep_${rule}`]);
@@ -190,7 +177,7 @@ function policyFacts(policy) {
   return h(
     "dl",
     { class: "facts policy-facts" },
-    parts("group.selection", ...selectionText(policy)),
+    parts("group.selection", selectionText(policy), policy.center && t("policy.center")),
     parts(
       "group.window",
       timesText(policy) || [h("span", { class: "mono" }, policy.cron), " UTC"],

@@ -14,8 +14,8 @@ const policyDialogs = lazyModule("pages/backup/policies.js");
 
 /** Add a VM to those that a policy names. A request replaces the whole selection, so it repeats the rest. */
 export async function addToPolicy(name, vmId) {
-  const { projects, tags, vms } = await get(`${PATH}/${encodeURIComponent(name)}`);
-  await send("POST", PATH, { name, projects, tags, vms: [...vms, vmId] });
+  const { projects, tags, vms, plans, match } = await get(`${PATH}/${encodeURIComponent(name)}`);
+  await send("POST", PATH, { name, projects, tags, vms: [...vms, vmId], ...(match === "all" && { plans, match }) });
 }
 
 /** Create a policy that backs up all VMs and the center each night. No policy of the same name may be changed by that. */

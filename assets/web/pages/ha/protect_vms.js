@@ -2,18 +2,18 @@
 import { resultList } from "../../components/batch_results.js";
 import { h } from "../../components/dom.js";
 import { confirm, dialog } from "../../components/forms/dialog.js";
-import { checkbox, textInput } from "../../components/forms/fields.js";
+import { checkbox } from "../../components/forms/fields.js";
+import { vmChoice } from "../../components/forms/vm_picker.js";
 import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
 import { failoverPolicy, missingNodes } from "../../failover_state.js";
 import { send } from "../../http.js";
-import { loadTexts, mebibytes, number, t } from "../../i18n.js";
+import { loadTexts, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 
 await Promise.all([loadTexts("nodes"), loadTexts("checklist")]);
 
-const MAX_LINES = 200;
 const BODY = { protect: true };
 
 /** The VMs without a standby node. */
@@ -26,45 +26,6 @@ const pathOf = (vm) => `/v1/vms/${encodeURIComponent(vm.id)}/settings`;
 function commandOf(vm) {
   const isUnique = ![...rowsOf("vms").values()].some((other) => other.name === vm.name && other.id !== vm.id);
   return `girginosvm vm set ${isUnique ? vm.name : vm.id} --protect`;
-}
-
-/** A list of VMs with a filter, and a checkbox for each. Returns {element, chosen()}. */
-function vmChoice(vms) {
-  const chosen = new Set();
-  const filter = textInput("filter", { type: "search", placeholder: t("protect.filter"), "aria-label": t("protect.filter") });
-  const list = h("ul", { class: "vm-choice", "aria-label": t("place.machines") });
-  const count = h("span", { class: "muted", role: "status" });
-  const all = checkbox(t("selection.all"), { oninput: ({ target }) => (choose(matching(), target.checked), drawList()) });
-  function matching() {
-    const text = filter.value.trim().toLowerCase();
-    return vms.filter((vm) => [vm.name, vm.node, vm.project, ...(vm.tags ?? [])].join(" ").toLowerCase().includes(text));
-  }
-  function choose(some, isChosen) {
-    for (const vm of some) chosen[isChosen ? "add" : "delete"](vm);
-    count.textContent = t("selection.count", { n: number(chosen.size) });
-    all.control.checked = matching().length > 0 && matching().every((vm) => chosen.has(vm));
-  }
-  const line = (vm) =>
-    h(
-      "li",
-      {},
-      checkbox(vm.name, { checked: chosen.has(vm), oninput: ({ target }) => choose([vm], target.checked) }),
-      h("span", { class: "muted clip" }, [vm.project, vm.node, mebibytes(vm.disk_gb * 1024)].filter(Boolean).join(" · ")),
-    );
-  function drawList() {
-    const shown = matching();
-    list.replaceChildren(...shown.slice(0, MAX_LINES).map(line));
-    if (shown.length > MAX_LINES) list.append(h("li", { class: "muted" }, t("squares.more", { n: number(shown.length - MAX_LINES) })));
-    if (!shown.length) list.append(h("li", { class: "muted" }, t("protect.no-match")));
-    choose([], true);
-  }
-  filter.addEventListener("input", drawList);
-  filter.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
-  drawList();
-  return {
-    element: h("div", { class: "pad" }, filter, h("div", { class: "vm-choice-head" }, all, count), list),
-    chosen: () => vms.filter((vm) => chosen.has(vm)),
-  };
 }
 
 /** `obstacle`: why the VMs will not be protected although they get a standby node, or nothing. */
@@ -101,7 +62,7 @@ export function protectVms({ arms = false } = {}) {
     title: t("protect.title"),
     button: t("protect.do"),
     body: vms.length
-      ? [h("p", {}, t("protect.say")), choice.element, adviceLines]
+      ? [h("p", {}, t("protect.say")), h("div", { class: "pad" }, choice.element), adviceLines]
       : h("p", {}, t("protect.nothing")),
     isReady: () => choice.chosen().length > 0,
     equivalent: () => ({

@@ -1,11 +1,12 @@
 // Placement rules: the list, which says whether each of them holds, and their dialogs.
 import { h } from "../../components/dom.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { selectionRequest, selectionText, selectorField } from "../../components/forms/vm_selector.js";
 import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
-import { loadErrorTexts, number, t, translateMessage } from "../../i18n.js";
+import { loadErrorTexts, t, translateMessage } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { placementPage } from "./placement_frame.js";
@@ -14,9 +15,8 @@ await loadErrorTexts();
 
 const CHANGE = "placementrule.change";
 const KINDS = ["together", "apart", "on", "not-on"];
-const SELECTORS = ["vms", "tags", "projects", "plans"];
 const MARKS = { holds: "healthy", broken: "faulty", "at-risk": "attention", moving: "moving" };
-const NEW_RULE = { name: "", kind: "together", soft: false, nodes: [], vms: [], tags: [], projects: [], plans: [] };
+const NEW_RULE = { name: "", kind: "together", soft: false, nodes: [], match: "all" };
 
 const namesNodes = (kind) => kind.endsWith("on");
 const showNodes = ({ kind }) =>
@@ -29,30 +29,26 @@ function nameList(attributes) {
   return { element: input, input, read };
 }
 
-/** The request for the values of the form. A change also sends the lists that were emptied. */
-function requestOf({ kind, on = [], ...values }, old) {
-  const emptied = Object.fromEntries(SELECTORS.filter((name) => old[name].length).map((name) => [name, []]));
+/** The request for the values of the form. */
+function requestOf({ kind, on = [], selection, ...values }, old) {
   const demand = { [kind.replace("-", "_")]: namesNodes(kind) ? on : true };
-  return { ...emptied, ...(old.soft && { soft: false }), ...values, ...demand };
+  return { ...(selection && selectionRequest(selection, old)), ...(old.soft && { soft: false }), ...values, ...demand };
 }
 
 async function edit(rule = NEW_RULE) {
-  const lists = [...SELECTORS, "on"];
-  const listField = (name) => named(`placement.${name}`, { control: nameList });
-  const texts = Object.fromEntries(lists.map((name) => [name, (rule[name] ?? rule.nodes).join(", ")]));
   const choices = KINDS.map((kind) => [kind, t(`placement.kind.${kind}`)]);
   const [action, key] = rule.id ? ["ChangePlacementRule", "placement-change"] : ["CreatePlacementRule", "placement-add"];
   await keyedDialog(action, key, rule, {
     fixed: rule.id ? { rule: rule.id } : {},
     shown: rule.id ? { rule: rule.name } : {},
-    extraFields: { kind: { choices, ...named("placement.kind") } },
+    extraFields: { kind: { choices, ...named("placement.kind") }, selection: selectorField(rule) },
     formOptions: {
-      only: ["name", "kind", "on", ...SELECTORS, "soft"],
-      preset: { name: rule.name, kind: rule.kind, soft: rule.soft, ...texts },
+      only: ["name", "kind", "on", "selection", "soft"],
+      preset: { name: rule.name, kind: rule.kind, soft: rule.soft, on: rule.nodes.join(", ") },
       overrides: {
         name: named("placement.name"),
         soft: named("placement.soft", { default: false }),
-        ...Object.fromEntries(lists.map((name) => [name, listField(name)])),
+        on: named("placement.on", { control: nameList }),
       },
       onChange: showNodes,
     },
@@ -88,7 +84,6 @@ function fault(rule) {
 
 function ruleLine(rule) {
   const demand = [t(`placement.kind.${rule.kind}`), rule.nodes.join(", ")].filter(Boolean).join(": ");
-  const selectors = SELECTORS.filter((name) => rule[name].length);
   return line(
     rule.name,
     [
@@ -97,8 +92,8 @@ function ruleLine(rule) {
       rule.group && tag(t("field.anti_affinity")),
     ],
     [
-      detail(demand, rule.enabled && t(rule.selected_vms === 1 ? "vms.one" : "vms.n", { n: number(rule.selected_vms) })),
-      detail(...selectors.map((name) => `${t(`field.placement.${name}`)}: ${rule[name].join(", ")}`)),
+      detail(demand),
+      detail(selectionText(rule.group ? { ...rule, selection: rule.vms.join(", ") } : rule)),
       rule.detail_said && fault(rule),
     ],
     rule.group ? [] : buttons(rule),

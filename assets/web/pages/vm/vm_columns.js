@@ -149,7 +149,7 @@ export const vmChips = () => [
   { id: "state", label: t("col.state"), value: (vm) => vm.state, valueText: statusText },
   { id: "node", label: t("col.node"), value: (vm) => vm.node },
   { id: "project", label: t("col.project"), value: (vm) => vm.project },
-  { id: "tag", label: t("list.tag"), value: (vm) => vm.tags },
+  { id: "tag", label: t("list.tag"), value: (vm) => vm.tags, ignoresCase: true },
   { id: "plan", label: t("field.plan"), value: (vm) => vm.plan, isRare: true },
   { id: "network", label: t("tab.network"), value: networksOf, isRare: true },
   {

@@ -8,6 +8,7 @@ from girginosvm.core.access import Role
 from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.parsing.text import lowercase_email
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth.records import find_account, find_token_by_name
 from girginosvm.features.access.identity_provider.records import find_provider
@@ -38,10 +39,14 @@ def get_holder(db: Database, text: str, now_ms: int) -> Holder:
         case "group":
             return _group(db, name)
         case "token":
-            return _token(db, name, now_ms)
+            hint = phrase(
+                "to see the tokens: girginosvm token list; to create one: girginosvm token create NAME --role none"
+            )
+            return _token(db, name, now_ms, hint)
         case "user":
             return _user(db, name)
-    return _user(db, text) if "@" in text else _token(db, text, now_ms)
+    hint = phrase("name a user by the e-mail address, and a group as group:PROVIDER/GROUP")
+    return _user(db, text) if "@" in text else _token(db, text, now_ms, hint)
 
 
 def _user(db: Database, email: str) -> Holder:
@@ -53,11 +58,10 @@ def _user(db: Database, email: str) -> Holder:
     return Holder("user", user.id, user.email, user.role, ("user", user.id), "locked" if user.disabled else "active")
 
 
-def _token(db: Database, name: str, now_ms: int) -> Holder:
+def _token(db: Database, name: str, now_ms: int, hint: Message) -> Holder:
     token = find_token_by_name(db, name.lower())
     if token is None:
         detail = phrase("API token {token} does not exist", token=name)
-        hint = phrase("name a user by the e-mail address, and a group as group:PROVIDER/GROUP")
         raise NotFound("token-missing", detail, hint=hint, errors=(field_error("/who", detail),))
     holder = Holder("token", token.id, f"token:{token.name}", token.role, ("token", token.id))
     if token.revoked_at_ms is not None:

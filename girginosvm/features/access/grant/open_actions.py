@@ -42,7 +42,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "RenameSavedKey": Open("name"),
     # The life of a VM
     **dict.fromkeys(("ShowVm", "StartVm", "ShowSshCommand", "ShowUserData"), Open()),
-    "ListVms": Open("foreign"),
+    "ListVms": Open("foreign tags projects plans nodes vms match"),
     "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} tags firewall protect", reads_all=True),
     "ShowVmDefaults": Open("project plan network", reads_all=True),
     "ShowVmSummary": Open("clone pool", reads_all=True),

@@ -28,6 +28,7 @@ from girginosvm.features.backup.policy.retention import Retention
 from girginosvm.features.backup.policy.time_zone import parse_zone
 from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.shared.restore_pause import restored_at_index
+from girginosvm.features.shared.selector import Match
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.vm.vm.service import get_vm
@@ -122,7 +123,7 @@ def _check_interval(db: Reader | Tx, restore_test: str) -> None:
     refuse_months("/restore_test", restore_test)
 
 
-def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
+def _invalid(pointer: str, detail: Message, hint: Message | str = "") -> Invalid:
     return Invalid("body-invalid", detail, hint=hint, errors=(field_error(pointer, detail),))
 
 
@@ -161,19 +162,37 @@ def _selection(db: Reader | Tx, request: PolicyFields, selection: Selection) -> 
                 hint=f"girginosvm vm convert {vm.name}",
             )
     center = selection.center if request.center is None else request.center
-    plans = selection.plans if request.plans is None else _stored_plans(db, request.plans, selection)
-    if (request.all_vms, request.projects, request.tags, request.vms) != (None,) * 4:
+    is_replaced = (request.all_vms, request.projects, request.tags, request.vms) != (None,) * 4
+    # With --match, a request has its whole selection, so that it selects the same VMs as in a list or a rule.
+    is_whole = request.match is not None and (is_replaced or request.plans is not None)
+    keeps_plans = request.plans is None and not is_whole
+    plans = selection.plans if keeps_plans else _stored_plans(db, request.plans or (), selection)
+    match = _stored_match(db, request, selection, is_replaced=is_replaced)
+    if is_replaced or is_whole:
         projects, tags, vms = (
             tuple(sorted(set(names or ()))) for names in (request.projects, request.tags, request.vms)
         )
         if request.all_vms and (projects or tags or vms):
             raise _invalid("/all_vms", phrase("--all cannot be combined with --project, --tag or --vm"))
         selection = Selection(all=bool(request.all_vms), projects=projects, tags=tags, vms=vms)
-    selection = replace(selection, center=center, plans=plans)
+    selection = replace(selection, center=center, plans=plans, match=UNSET)
     if selection == Selection():
         detail = phrase("choose what to back up: --all, --project, --tag, --vm, --plan or --center")
         raise _invalid("/all_vms", detail)
-    return selection
+    return replace(selection, match=match)
+
+
+@since(level=5, before=legacy.without_match)
+def _stored_match(
+    db: Reader | Tx, request: PolicyFields, before: Selection, *, is_replaced: bool
+) -> Match | msgspec.UnsetType:
+    """Return how the conditions combine. Without --match, each option adds VMs, so a script never loses a backup."""
+    if request.match or is_replaced:
+        return request.match or "any"
+    if request.plans and before.match == "all" and not before.plans and (before.tags or before.projects):
+        detail = phrase("a VM must meet all conditions of this policy, so --plan would leave VMs out")
+        raise _invalid("/plans", detail, phrase("give the whole selection, with --match all or --match any"))
+    return before.match
 
 
 def _retention(request: PolicyFields, before: Retention, *, is_new: bool) -> Retention:

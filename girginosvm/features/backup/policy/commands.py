@@ -12,11 +12,12 @@ from girginosvm.features.backup.copies import service as copies
 from girginosvm.features.backup.policy import windows
 from girginosvm.features.backup.policy.change import changed_policy
 from girginosvm.features.backup.policy.fields import PolicyFields
-from girginosvm.features.backup.policy.queries import BackupPolicy, PolicyRef, describe
+from girginosvm.features.backup.policy.queries import BackupPolicy, PolicyRef, describe, with_selection
 from girginosvm.features.backup.policy.records import RESOURCE, Policy, find_policy, get_policy
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 @action(
@@ -26,10 +27,11 @@ from girginosvm.state.tx import Tx
     summary="Create or change a backup policy",
     audit="set backup policy {name}",
     response=BackupPolicy,
-    levels=(3, 4),
+    levels=(3, 4, 5),
     positionals=("name",),
     examples=(
         'girginosvm backup policy set nightly --destination s3-prod --all --center --cron "0 1 * * *"',
+        "girginosvm backup policy set shop-db --destination s3-prod --tag db --project shop --match all",
         "girginosvm backup policy set nightly --keep-daily 14 --window 4h --bandwidth 200",
         "girginosvm backup policy set nightly --keep-deleted 90d --dry-run",
         "girginosvm backup policy set nightly --keep-yearly 3 --time-zone Europe/Istanbul --verify",
@@ -38,7 +40,8 @@ from girginosvm.state.tx import Tx
     ),
 )
 class SetBackupPolicy(PolicyFields, Command, frozen=True, kw_only=True):
-    """What is left out stays as it is. --all, --project, --tag and --vm together replace the selection of VMs. A new
+    """What is left out stays as it is. --all, --project, --tag and --vm together replace the selection of VMs, and
+    with --match also its plans. A VM needs to meet only one of these options, unless you add `--match all`. A new
     policy without any number of backups to keep has 7 daily and 4 weekly ones. Old backups of a VM that exists are
     deleted only after the policy has made a new one of it. If a change lets the policy delete more backups, the command
     line says how many, and a terminal asks first; `POST /v1/backup-policy-previews` counts them."""
@@ -52,10 +55,15 @@ class SetBackupPolicy(PolicyFields, Command, frozen=True, kw_only=True):
         if old is not None and old.settings.enabled and not new.settings.enabled:
             _stop(tx, self.name)
         kind = "backup.policy-changed" if old else "backup.policy-added"
-        policy = describe(tx, get_policy(tx, self.name))
+        policy = _answer(tx, get_policy(tx, self.name))
         logged = msgspec.to_builtins(new.settings) | {"keep_inherited": policy.keep_inherited}
         tx.event(kind, RESOURCE, self.name, event_text(kind, name=self.name), settings=logged)
         return policy
+
+
+@since(level=5, before=describe)
+def _answer(tx: Tx, policy: Policy) -> BackupPolicy:
+    return with_selection(tx, policy)
 
 
 def _store(tx: Tx, policy: Policy) -> None:

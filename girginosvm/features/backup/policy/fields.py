@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.action import Request
 from girginosvm.core.fields import Name, field
+from girginosvm.features.shared.selector import MATCH_HELP, Match
 from girginosvm.features.vm.vm.new_hardware import Tag
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=400)]
@@ -39,6 +40,7 @@ class PolicyFields(Request, frozen=True, kw_only=True):
         Annotated[tuple[Name, ...], msgspec.Meta(max_length=1000)] | None,
         field('Also back up the VMs of these plans; "": of none.', flag="plan", separated=True, since=2),
     ] = None
+    match: Annotated[Match | None, field(f"{MATCH_HELP} Default: any.", since=3)] = None
     center: Annotated[bool | None, field("Back up the center.")] = None
     cron: Annotated[str, field("When the window opens, as in crontab; UTC. Default: 0 1 * * *", max_length=100)] = ""
     window: Annotated[

@@ -23,6 +23,7 @@ from girginosvm.features.backup.policy.superfluous import (
     own_vm_backups,
     superfluous,
 )
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.state.reader import Reader
 
 _NEW: Final = "new"  # the ID of the backup that the next run makes
@@ -74,7 +75,7 @@ class _NextRun:
                 as_candidates(own_archives(reader, policy))[::-1],
                 [Candidate(_NEW, self._at_ms, is_verified=True)],
             )
-            if selection.count_vms(reader, selection.selected(policy.settings.selection)):
+            if count_vms(reader, selection.selected(policy.settings.selection)):
                 arrivals *= 2  # the archive is written when the window opens, and is replaced when its VMs are done
         else:
             own, arrivals = own_vm_backups(reader, policy, subject), [Candidate(_NEW, self._at_ms)]

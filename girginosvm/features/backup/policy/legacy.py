@@ -1,6 +1,9 @@
 """What backup policies do differently at lower feature levels. Old log entries must give the same rows."""
 
-from girginosvm.features.backup.policy.records import Policy, Settings
+import msgspec
+
+from girginosvm.features.backup.policy.fields import PolicyFields
+from girginosvm.features.backup.policy.records import Policy, Selection, Settings
 from girginosvm.features.backup.policy.retention import Dating, by_own_time
 from girginosvm.state.records import Database
 
@@ -18,3 +21,8 @@ def defaults(db: Database, settings: Settings, *, keeps_last: bool) -> Settings:
 def without_inherited(db: Database, old: Policy, destination: str, settings: Settings, index: int) -> Settings:
     """Apply the retention to all backups of the policy at a destination that it gets."""
     return settings
+
+
+def without_match(db: Database, request: PolicyFields, before: Selection, *, is_replaced: bool) -> msgspec.UnsetType:
+    """Store nothing about how conditions combine: one of them is enough, and the letter case of tags matters."""
+    return msgspec.UNSET

@@ -20,6 +20,7 @@ from girginosvm.features.backup.vm_backup.records import BackupRun
 from girginosvm.features.cluster.chore.working_node import working_node
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.state.records import Database
 
 Step = OpenBackupWindow | CloseBackupWindow | AttemptPolicyBackup | ApplyRetention | ExpireBackups
@@ -62,7 +63,7 @@ def _window_steps(db: Database, policy: Policy, node: str, now_ms: int) -> Itera
         if policy.next_ms <= now_ms:
             yield OpenBackupWindow(policy=policy.name, node=node)
     elif min(policy.ends_ms, policy.next_ms) <= now_ms or _is_complete(db, policy):
-        missing = selection.count_vms(db, selection.remaining(policy))
+        missing = count_vms(db, selection.remaining(policy))
         yield CloseBackupWindow(policy=policy.name, node=node, opened_ms=policy.opened_ms, missing_vms=missing)
     elif policy.is_open(now_ms) and policy.opened_ms <= now_ms and selection.is_center_due(db, policy, now_ms):
         # The archive is written when the window opens, and again when its VMs are done.

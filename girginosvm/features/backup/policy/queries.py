@@ -9,11 +9,14 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import format_duration
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.copy_settings import SAME, retention_text
 from girginosvm.features.backup.policy.records import Policy, get_policy
+from girginosvm.features.shared import selector
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -28,7 +31,8 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     restore tests of a VM, or `off`. ``keep_deleted``: how long backups outlive the deletion of their VM, or `forever`.
     ``keep_inherited``: it deletes no backup from before the last restore of the center, or none that a destination had
     before the policy got it.
-    ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty."""
+    ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty.
+    ``selection`` says in words which VMs it selects."""
 
     name: str
     state: str
@@ -53,6 +57,9 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     ends_at: str | None
     last_at: str | None
     last_result: str
+    match: selector.Match | msgspec.UnsetType = msgspec.UNSET
+    selection: str | msgspec.UnsetType = msgspec.UNSET
+    selection_said: Message | msgspec.UnsetType = msgspec.UNSET
 
 
 class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
@@ -123,12 +130,19 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
     )
 
 
+def with_selection(db: Database, policy: Policy) -> BackupPolicy:
+    """Return a policy with how its conditions combine, and with its selection in words."""
+    chosen = policy.settings.selection.selector
+    words = selector.describe(db, chosen)
+    return msgspec.structs.replace(describe(db, policy), match=chosen.match, selection=words.text, selection_said=words)
+
+
 def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
     retention, copy = policy.settings.retention, policy.settings.copy
     return BackupPolicyDetails(
-        **msgspec.structs.asdict(describe(reader, policy)),
-        selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
-        remaining_vms=selection.count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
+        **msgspec.structs.asdict(with_selection(reader, policy)),
+        selected_vms=count_vms(reader, selection.selected(policy.settings.selection)),
+        remaining_vms=count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
         plans=policy.settings.selection.plans or (),
         keep_utc_days=policy.settings.keep_utc_days is not False,
         keep_hourly=retention.hourly or 0,

@@ -11,6 +11,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.policy.retention import Retention
 from girginosvm.features.backup.policy.time_zone import TimeZone, parse_zone
+from girginosvm.features.shared.selector import Match, Selector
 from girginosvm.state.records import Database, Record
 
 RESOURCE: Final = "backup-policy"
@@ -19,7 +20,10 @@ CENTER: Final = ""
 
 
 class Selection(msgspec.Struct, frozen=True, kw_only=True):
-    """What a policy backs up. A VM is selected if any one of these matches it. ``vms`` has IDs."""
+    """What a policy backs up. ``vms`` has IDs.
+
+    A selection from below feature level 5 has no ``match``: one condition is enough, and the case of tags matters.
+    """
 
     all: bool = False
     projects: tuple[str, ...] = ()
@@ -27,6 +31,20 @@ class Selection(msgspec.Struct, frozen=True, kw_only=True):
     vms: tuple[str, ...] = ()
     center: bool = False
     plans: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # not stored if there are none
+    match: Match | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def selector(self) -> Selector:
+        """The VMs of the selection."""
+        return Selector(
+            everything=self.all,
+            vms=self.vms,
+            tags=self.tags,
+            projects=self.projects,
+            plans=self.plans or (),
+            match=self.match or "any",
+            has_exact_tags=not self.match,
+        )
 
 
 class CopySettings(msgspec.Struct, frozen=True):

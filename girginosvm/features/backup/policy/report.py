@@ -16,6 +16,7 @@ from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import Policy, all_policies
 from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, failing_policy_destinations, vm_states
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -152,7 +153,7 @@ def _policy_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepo
             yield _line("policy-disabled", "warn", phrase("backup policy {name} is disabled", name=name), show)
             continue
         if policy.ends_ms:
-            left = selection.count_vms(reader, selection.remaining(policy))
+            left = count_vms(reader, selection.remaining(policy))
             said = phrase("backup policy {name} still runs; VMs left: {count}", name=name, count=left)
             yield _line("policy-running", "ok", said, show)
         if policy.expected_ms and selection.lacks_center_backup(reader, policy, policy.expected_ms):

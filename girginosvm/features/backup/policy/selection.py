@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-import msgspec
-
 from girginosvm.features.backup.policy.records import CENTER, Policy, Selection
 from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
 from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
-from girginosvm.features.shared import activity
+from girginosvm.features.shared import activity, selector
+from girginosvm.features.shared.selector import Condition
 from girginosvm.state.records import Database
 from girginosvm.state.versions import since
 
@@ -19,17 +18,6 @@ LONGEST_PAUSE_MS: Final = 60 * 60_000
 _PAUSE_IS_OVER: Final = (
     f"ifnull(o.finished_at_ms, a.at_ms) + min({FIRST_PAUSE_MS} << min(a.count - 1, 10), {LONGEST_PAUSE_MS}) <= ?"
 )
-
-
-class Condition(NamedTuple):
-    """An SQL condition, usually on the table ``vm``, with the values of its parameters."""
-
-    sql: str
-    values: tuple[str | int, ...] = ()
-
-    def also(self, sql: str, *values: str | int) -> Condition:
-        """Return the condition that both this and the other one hold."""
-        return Condition(f"{self.sql} AND {sql}", (*self.values, *values))
 
 
 class DueVm(NamedTuple):
@@ -44,17 +32,8 @@ def selected(selection: Selection, *, with_unfinished: bool = False) -> Conditio
     """Return the condition for the selected VMs. Adopted ones cannot be backed up, and temporary ones need not."""
     left_out = TEMPORARY_VMS if with_unfinished else f"{TEMPORARY_VMS} UNION ALL {activity.vms_with(activity.IMPORT)}"
     usable = Condition(f"vm.doomed = '' AND NOT vm.adopted AND vm.id NOT IN ({left_out})")
-    if selection.all:
-        return usable
-    in_list = "IN (SELECT value FROM json_each(?))"
-    matches = {
-        f"vm.project {in_list}": selection.projects,
-        f"vm.id {in_list}": selection.vms,
-        f"EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value {in_list})": selection.tags,
-        f"(SELECT options ->> 'plan' FROM vm_option o WHERE o.vm = vm.id) {in_list}": selection.plans,
-    }
-    used = {sql: msgspec.json.encode(values).decode() for sql, values in matches.items() if values}
-    return usable.also(f"({' OR '.join(used) or 'false'})", *used.values())
+    chosen = selector.condition(selection.selector)
+    return usable if selection.all else usable.also(chosen.sql, *chosen.values)
 
 
 def remaining(policy: Policy) -> Condition:
@@ -89,11 +68,6 @@ def _without_backup(policy: Policy, since_ms: int, counted: Condition) -> Condit
         policy.destination,
         *counted.values,
     )
-
-
-def count_vms(db: Database, condition: Condition) -> int:
-    """Return how many VMs meet the condition."""
-    return int(db.value(f"SELECT count(*) FROM vm WHERE {condition.sql}", condition.values))
 
 
 def due_vms(db: Database, policy: Policy, node: str, now_ms: int, *, only: str = "") -> list[DueVm]:

@@ -15,6 +15,7 @@ from girginosvm.features.backup.destination.state import DestinationState, faili
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import CENTER, Policy, all_policies
 from girginosvm.features.shared import activity
+from girginosvm.features.shared.selector import Condition, count_vms, has_tag
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -31,7 +32,7 @@ _SQL: Final = f"""SELECT *, CASE WHEN policies = '' AND is_exempt THEN 'not-want
   WHEN policies = '' THEN 'no-policy' WHEN is_overdue THEN 'overdue' WHEN is_unreachable THEN 'unreachable'
   WHEN last_backup_ms = 0 THEN 'waiting' WHEN leaves_host THEN 'ok' ELSE 'own-disk' END AS state
 FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted, vm.node AS node_id,
-  EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_BACKUP_TAG}') AS is_exempt,
+  {has_tag(NO_BACKUP_TAG)} AS is_exempt,
   (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({{policies}}) AS policies,
   {{is_overdue}} AS is_overdue, {{is_unreachable}} AS is_unreachable, {{leaves_host}} AS leaves_host,
   ifnull((SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = vm.id AND b.damage = ''), 0) AS last_backup_ms
@@ -115,7 +116,7 @@ def late_policies(reader: Reader) -> tuple[LatePolicy, ...] | None:
     found = (
         LatePolicy(
             policy.name,
-            selection.count_vms(reader, selection.overdue(policy)),
+            count_vms(reader, selection.overdue(policy)),
             selection.lacks_center_backup(reader, policy, policy.expected_ms),
         )
         for policy in policies
@@ -151,7 +152,7 @@ def own_disk_policies(reader: Reader) -> tuple[tuple[str, str], ...]:
 
     def has_gap(policy: Policy) -> bool:
         exposed = selection.selected(policy.settings.selection).also(f"NOT ({safe.sql})", *safe.values)
-        return (policy.settings.selection.center and not is_center_safe) or bool(selection.count_vms(reader, exposed))
+        return (policy.settings.selection.center and not is_center_safe) or bool(count_vms(reader, exposed))
 
     return tuple((policy.name, get_destination(reader, policy.destination).name) for policy in local if has_gap(policy))
 
@@ -166,7 +167,7 @@ def _remote_destinations(reader: Reader) -> set[str]:
     return {row.id for row in all_destinations(reader) if not row.is_on_own_disk} - {*unreadable_destinations(reader)}
 
 
-def _has_left_host(policies: list[Policy], remote: set[str]) -> selection.Condition:
+def _has_left_host(policies: list[Policy], remote: set[str]) -> Condition:
     """Return the condition for the VMs that have a backup off their node, and a policy that keeps sending them."""
     conditions = []
     for policy in policies:
@@ -191,12 +192,12 @@ def _is_center_safe(reader: Reader, policy: Policy, remote: set[str]) -> bool:
     return not places or not remote.intersection(_destinations(policy)).isdisjoint(places)
 
 
-def _any_of(conditions: list[selection.Condition]) -> selection.Condition:
+def _any_of(conditions: list[Condition]) -> Condition:
     sql = " OR ".join(f"({condition.sql})" for condition in conditions) or "false"
-    return selection.Condition(sql, tuple(value for condition in conditions for value in condition.values))
+    return Condition(sql, tuple(value for condition in conditions for value in condition.values))
 
 
-def _selected_by_any(policies: list[Policy], also: str = "true") -> selection.Condition:
+def _selected_by_any(policies: list[Policy], also: str = "true") -> Condition:
     return _any_of([selection.selected(policy.settings.selection).also(also) for policy in policies])
 
 
@@ -236,7 +237,7 @@ def _leaves_soon(reader: Reader, policy: Policy, remote: set[str], since_ms: int
     return is_soon and not remote.isdisjoint(_destinations(policy))
 
 
-def _newly_selected(policy: Policy) -> selection.Condition:
+def _newly_selected(policy: Policy) -> Condition:
     """Return the condition for the VMs of a policy that none of its past windows has had to back up."""
     selected, owed = selection.selected(policy.settings.selection), selection.in_last_window(policy)
     return selected.also(f"NOT (vm.created_at_ms <= ? AND {owed.sql})", policy.expected_ms, *owed.values)
@@ -261,7 +262,7 @@ def _status_query(reader: Reader, policies: list[Policy]) -> tuple[str, tuple[st
     return sql, (*values, *overdue.values, *away.values, *safe.values)
 
 
-def _cut_off(policy: Policy, destination: DestinationState) -> selection.Condition:
+def _cut_off(policy: Policy, destination: DestinationState) -> Condition:
     """Return the condition for the VMs of a policy whose node cannot use its failing destination."""
     selected, nodes = selection.selected(policy.settings.selection), msgspec.json.encode([*destination.only_on])
     return (

@@ -12,6 +12,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.service import BackupRef
 from girginosvm.features.backup.vm_restore.new_vm import LiveTask
+from girginosvm.features.backup.vm_restore.older_backups import log_other_place
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted
 from girginosvm.features.backup.vm_restore.service import start_restore
 from girginosvm.features.backup.vm_restore.task import RestoreTask
@@ -170,7 +171,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     summary="Report that the disks of a restore are complete",
     audit="report the restored disks of VM {vm}",
     response=dict[str, str],
-    levels=(3, 4),
+    levels=(3, 4, 5),
 )
 class ReportRestoredDisks(Command, frozen=True, kw_only=True):
     """They are not written again after a crash. The user-data is a secret, so only the backup itself has it."""
@@ -179,11 +180,14 @@ class ReportRestoredDisks(Command, frozen=True, kw_only=True):
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     task: Annotated[int, field("Log index of the request.", ge=0)]
     user_data: Annotated[str, field("cloud-init user-data of the backup.", secret="seal")] = ""
+    place: Annotated[str, field("ID of the backup, or of its copy, that was read.", max_length=64, since=3)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         task = tasks.get_running_task(tx, self.vm, self.node, self.task)
         if not isinstance(task, RestoreTask):
             raise tasks.task_ended(self.vm)
+        if self.place and not task.has_disks:
+            log_other_place(tx, get_vm(tx, self.vm), task.backup, self.place)
         tasks.update_task(tx, self.vm, replace(task, has_disks=True))
         task.receive_user_data(tx, get_vm(tx, self.vm), self.user_data)
         if isinstance(task, LiveTask):

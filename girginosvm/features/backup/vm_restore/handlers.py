@@ -70,8 +70,8 @@ async def _restore_live(work: TaskContext, task: LiveTask) -> None:
     """The guest changes disks, UEFI variables and TPM from the report on. So they are set up only before it."""
     try:
         if not await _has_disks(work):
-            task, files = await _create_disks(work, task)
-            report = await _build_report(work, task, files)
+            task, place, files = await _create_disks(work, task)
+            report = await _build_report(work, task, place, files)
             await LivePull(work, task).attach()
             await work.reload()
             await _set_up_firmware(work, task, files)
@@ -132,13 +132,13 @@ async def _reload(work: TaskContext, task: T) -> T:
 
 async def _write_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
     """Write all disks and record that in the log. Returns the other files of the backup."""
-    task, files = await _create_disks(work, task)
-    await deliver(work.node, await _build_report(work, task, files))
+    task, place, files = await _create_disks(work, task)
+    await deliver(work.node, await _build_report(work, task, place, files))
     return files
 
 
-async def _create_disks(work: TaskContext, task: T) -> tuple[T, dict[str, bytes]]:
-    """Returns the task with the backup that could be read, and the other files of that backup."""
+async def _create_disks(work: TaskContext, task: T) -> tuple[T, str, dict[str, bytes]]:
+    """Returns the task with the backup that could be read, the ID of the place that was read, and its other files."""
     suspects: list[str] = []
     async with contextlib.AsyncExitStack() as turn:
         if not task.has_incomplete_disks:
@@ -147,7 +147,7 @@ async def _create_disks(work: TaskContext, task: T) -> tuple[T, dict[str, bytes]
             task = await _reload(work, task)
             backup = await work.node.read(partial(get_backup, backup=task.backup))
             try:
-                return task, await read_backup(work.node, backup, partial(_fill_volumes, work, task, suspects))
+                return task, *await read_backup(work.node, backup, partial(_fill_volumes, work, task, suspects))
             except HostError as error:
                 if error.code != DAMAGED or not await _take_older_backup(work, task):
                     raise
@@ -170,9 +170,10 @@ async def _take_older_backup(work: TaskContext, task: RestoreTask) -> bool:
 
 async def _fill_volumes(
     work: TaskContext, task: RestoreTask, suspects: list[str], place: StoredBackup, repository: RepositorySpec
-) -> dict[str, bytes]:
+) -> tuple[str, dict[str, bytes]]:
     """Write new volumes from one place. Those of a live restore get only their zeros, which takes seconds.
 
+    Returns the ID of the place, and the other files of the backup.
     ``suspects`` collects the damaged packs: older backups often need them, too.
     """
     saved_bytes = {disk.number: disk.size_bytes for disk in place.spec.disks}  # a new disk may be larger
@@ -188,19 +189,23 @@ async def _fill_volumes(
             targets.append(TargetDisk(name=name, path=opened.path, format=opened.format, size_bytes=size_bytes))
         job = replace(_files_job(place, repository), disks=tuple(targets), only_zeros=task.has_incomplete_disks)
         try:
-            return await _run(work, replace(job, suspects=tuple(suspects)))
+            return place.id, await _run(work, replace(job, suspects=tuple(suspects)))
         except HostError as error:
             suspects += _PACK.findall(error.detail)
             raise
 
 
-async def _build_report(work: TaskContext, task: RestoreTask, files: dict[str, bytes]) -> ReportRestoredDisks:
+async def _build_report(
+    work: TaskContext, task: RestoreTask, place: str, files: dict[str, bytes]
+) -> ReportRestoredDisks:
     """Raises an error if the files are not those of the task's backup."""
     backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
     content = files.get(MANIFEST_FILE, b"")
     original = await work.node.read(lambda reader: original_of(reader, task.backup))
     manifest = check_manifest(content, backup=original, vm=backup.vm, taken_at_ms=backup.taken_at_ms)
-    return ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=manifest.user_data)
+    return ReportRestoredDisks(
+        vm=work.vm.id, node=work.node.node, task=work.index, user_data=manifest.user_data, place=place
+    )
 
 
 async def _wait_for_turn(work: TaskContext, writing: contextlib.AsyncExitStack) -> None:

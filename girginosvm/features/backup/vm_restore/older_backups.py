@@ -21,7 +21,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_project
 from girginosvm.features.backup.cluster_restore.lines import Lines, own_cluster
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of, get_backup
+from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of, find_backup, get_backup
 from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
 from girginosvm.features.backup.vm_backup.service import (
     has_lost_its_node,
@@ -134,6 +134,18 @@ def _continue_with(tx: Tx, vm: Vm, task: RestoreTask, damaged: StoredBackup, old
         for each in _unread_places(tx, damaged)
     ]
     log_remarks(tx, vm, operation, [taken, *unread, *remarks])
+
+
+def log_other_place(tx: Tx, vm: Vm, backup: str, place: str) -> None:
+    """Remark that a restore has read its backup at another destination than the chosen one."""
+    chosen, read = find_backup(tx, backup), find_backup(tx, place)
+    if chosen and read and chosen.id != read.id:
+        remark = phrase(
+            "the backup was not available at destination {chosen}, so it was read from destination {other}",
+            chosen=get_destination(tx, chosen.destination).name,
+            other=get_destination(tx, read.destination).name,
+        )
+        log_remarks(tx, vm, tx.value("SELECT operation FROM vm_task WHERE vm = ?", (vm.id,)), [remark])
 
 
 def log_remarks(tx: Tx, vm: Vm, operation: str, remarks: list[Message]) -> None:

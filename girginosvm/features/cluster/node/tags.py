@@ -2,34 +2,24 @@
 
 from __future__ import annotations
 
-import string
 from collections.abc import Sequence
-from typing import Annotated, Final
+from typing import Annotated
 
 import msgspec
 
 from girginosvm.core.fields import field
+from girginosvm.core.parsing.tags import TURKISH_LETTERS, normal_tag
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-_TURKISH: Final = "ÇĞİÖŞÜçğıöşü"
-_DOT_ABOVE: Final = "\u0307"  # other languages write the small İ as an i with this mark
-_NORMAL_LETTERS: Final = str.maketrans(
-    string.ascii_uppercase + _TURKISH, string.ascii_lowercase + "cgiosu" * 2, _DOT_ABOVE
-)
 NodeTag = Annotated[
     str,
     field(
         "",
-        pattern=f"^[A-Za-z0-9{_TURKISH}][A-Za-z0-9{_TURKISH}_.:-]{{0,39}}$",
+        pattern=f"^[A-Za-z0-9{TURKISH_LETTERS}][A-Za-z0-9{TURKISH_LETTERS}_.:-]{{0,39}}$",
         pattern_help="letters, digits and _ . : -, beginning with a letter or digit, at most 40 characters",
     ),
 ]
-
-
-def normal_tag(text: str) -> str:
-    """Return a tag as it is stored: in lower case, and with Turkish letters replaced by those of ASCII."""
-    return text.translate(_NORMAL_LETTERS)
 
 
 def normal_tags(texts: Sequence[str]) -> tuple[str, ...]:

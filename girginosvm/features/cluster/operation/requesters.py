@@ -43,8 +43,14 @@ def record(tx: Tx, operation: str) -> None:
 def log_request(tx: Tx, operation: str, kind: str, name: str) -> None:
     """Log the event ``KIND-asked`` for a user's operation, unless the command has its own event about the object."""
     request = _load(tx, operation)
-    if request is not None:
+    if request is not None and not _has_own_event(tx, kind):
         tx.fallback_event(f"{kind}-asked", _event_subject(request), event_text(f"{kind}-asked", name=name))
+
+
+@since(level=5, before=lambda *_: False)
+def _has_own_event(tx: Tx, kind: str) -> bool:
+    """Return whether the event's text has more values than the name. Only the command itself can log such an event."""
+    return "{" in event_text(f"{kind}-asked", name="").text
 
 
 def attribute_events(tx: Tx, operation: str, subject: Subject | None = None) -> None:

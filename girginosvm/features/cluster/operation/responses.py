@@ -21,7 +21,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     for. ``step_said``: code and values of that text, for translation; null if it has no code. ``progress``: percent.
     ``transfer``: bytes, rate and time left while a backup or restore moves data. ``why``: the reason that the user
     gave. ``actor``, ``actor_kind`` and ``actor_customer`` are as in an event; the kind is empty unless a request of a
-    user has started the operation. ``remarks``: only for a single restore that has taken an older backup."""
+    user has started the operation. ``remarks``: only for a single restore that has taken an older backup or a copy."""
 
     id: str
     kind: str

@@ -11,6 +11,7 @@ from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
 from girginosvm.features.monitoring.balance.records import DAY_MS, HOUR_MS
 from girginosvm.features.replication.protection.service import NODES
 from girginosvm.features.shared import activity
+from girginosvm.features.shared.selector import has_tag
 from girginosvm.features.vm.placement_rule.returns import RETURNS
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -32,7 +33,7 @@ _GUESTS: Final = f"""SELECT vm.id, iif(vm.project = 'default', '', vm.project ||
     + (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot s WHERE s.vm = vm.id AND {_IS_LOCAL}) AS local_bytes,
   EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND {is_drbd_device_sql("d.path")}) AS is_replicated,
   ifnull((SELECT min(r.node) FROM {NODES} r WHERE r.vm = vm.id AND r.node <> vm.node), '') AS standby,
-  EXISTS (SELECT 1 FROM json_each(vm.tags) WHERE value = '{STAY_TAG}' COLLATE NOCASE) AS is_tagged,
+  {has_tag(STAY_TAG)} AS is_tagged,
   vm.doomed <> '' OR ifnull(f.generation, 0) < vm.generation OR {activity.has_work("vm.id", *activity.ALL_WORK)}
     OR (f.state = 'running' AND vm.power = 'off') OR vm.id IN ({TEMPORARY_VMS})
     OR vm.id IN (SELECT vm FROM drill_run UNION ALL SELECT vm FROM clone_target) AS is_busy,

@@ -15,6 +15,7 @@ from girginosvm.features.cluster.membership.service import removed_since
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine, LineName
 from girginosvm.features.monitoring.checklist.texts import line
 from girginosvm.features.shared.restore_pause import is_paused, is_rehearsal
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.state.reader import Reader
 
 BACKUP_LINES: Final[tuple[LineName, ...]] = ("backups", "center-backup", "recovery-key", "restore-test")
@@ -131,7 +132,7 @@ def _first_backups(
 
 
 def _selects(reader: Reader, policy: Policy, vm: str) -> bool:
-    return bool(selection.count_vms(reader, selection.selected(policy.settings.selection).also("vm.id = ?", vm)))
+    return bool(count_vms(reader, selection.selected(policy.settings.selection).also("vm.id = ?", vm)))
 
 
 def _center_backup(reader: Reader, setup: _Setup) -> ChecklistLine:

@@ -16,6 +16,7 @@ from girginosvm.features.replication.protection.service import PREPARED_VMS, PRO
 from girginosvm.features.replication.protection.wishes import WANTED_VMS
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import IS_NEEDED
+from girginosvm.features.shared.selector import has_tag
 from girginosvm.state.reader import Reader
 
 # Says of a VM without replicated disks that it may stay off when its host fails.
@@ -26,7 +27,7 @@ _MAX_EXAMINED: Final = 50
 # An SQL condition for the table ``vm``: the VM runs, and is expected to survive its host.
 NEEDS_FAILOVER: Final = f"""vm.power = 'on' AND vm.doomed = '' AND vm.id NOT IN ({TEMPORARY_VMS})
 AND vm.id NOT IN ({activity.vms_with(activity.IMPORT)})
-AND NOT EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_FAILOVER_TAG}')"""
+AND NOT {has_tag(NO_FAILOVER_TAG)}"""
 _NEEDING_FAILOVER: Final = f"SELECT count(*) AS count, min(name) AS name, project FROM vm WHERE {NEEDS_FAILOVER}"
 _UNREPLICATED: Final = f"{_NEEDING_FAILOVER} AND id NOT IN ({PREPARED_VMS}) AND id NOT IN ({WANTED_VMS})"
 # These VMs are to be protected, but an attempt was refused or has failed, or none can be made.

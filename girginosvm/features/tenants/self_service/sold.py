@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import Invalid, ResourceExhausted, field_error
+from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.places import count_on_request
-from girginosvm.features.cluster.node.tags import normal_tag, tags_of
+from girginosvm.features.cluster.node.tags import tags_of
 from girginosvm.features.tenants.self_service.ownership import own_snapshots
 from girginosvm.features.vm.order.addresses import sold_addresses
 from girginosvm.features.vm.order.locations import location_of

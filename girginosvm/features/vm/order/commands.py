@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.node.tags import normal_tag
 from girginosvm.features.vm.hardware.disks import GrowDisk, get_disk
 from girginosvm.features.vm.interface.changes import AddressesRemoval
 from girginosvm.features.vm.interface.commands import request_change

@@ -7,10 +7,11 @@ from collections.abc import Sequence
 import msgspec
 
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
-from girginosvm.features.cluster.node.tags import NodeTag, nodes_with, normal_tag, tags_of
+from girginosvm.features.cluster.node.tags import NodeTag, nodes_with, tags_of
 from girginosvm.features.vm.order.service import contents_of
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.state.records import Database

@@ -10,18 +10,21 @@ from msgspec.structs import replace
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import Name, field
+from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.node.tags import nodes_with, normal_tag
+from girginosvm.features.cluster.node.tags import nodes_with
 from girginosvm.features.network.network.projects import check_project
+from girginosvm.features.shared.selector import MATCH_HELP, Match
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.placement_rule.book import Kind
 from girginosvm.features.vm.placement_rule.checks import require_possible
-from girginosvm.features.vm.placement_rule.queries import PlacementRule, RuleRef, describe
+from girginosvm.features.vm.placement_rule.queries import PlacementRule, RuleRef, describe, with_selection
 from girginosvm.features.vm.placement_rule.records import RESOURCE, StoredRule, encode_list, get_rule, resolve
 from girginosvm.features.vm.placement_rule.selection import select_vms
 from girginosvm.features.vm.vm.new_hardware import Tag
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_RULES: Final = 1000
 MAX_SELECTED: Final = {"together": 1000, "apart": 1000, "on": 10_000, "not-on": 10_000}
@@ -31,6 +34,11 @@ _Texts = Annotated[tuple[_Text, ...], msgspec.Meta(max_length=256)] | None
 
 def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
     return Invalid("body-invalid", detail, hint=hint, errors=(field_error(pointer, detail),))
+
+
+@since(level=5, before=lambda tx, rule: rule)
+def _answer(tx: Tx, rule: PlacementRule) -> PlacementRule:
+    return with_selection(tx, rule)
 
 
 class _RuleFields(Command, frozen=True, kw_only=True):
@@ -43,6 +51,7 @@ class _RuleFields(Command, frozen=True, kw_only=True):
     ] = None
     projects: Annotated[_Texts, field("Select VMs of these projects.", flag="project", separated=True)] = None
     plans: Annotated[_Texts, field("Select VMs of these plans.", flag="plan", resource="plan", separated=True)] = None
+    match: Annotated[Match | None, field(f"{MATCH_HELP} At first all.", since=2)] = None
     together: Annotated[bool, field("Keep the VMs on one node. They then migrate together.")] = False
     apart: Annotated[bool, field("Keep each of the VMs on another node.")] = False
     on: Annotated[_Texts, field("Run them only on these nodes: names, or tag:NAME.", separated=True)] = None
@@ -80,20 +89,24 @@ class _RuleFields(Command, frozen=True, kw_only=True):
             row = replace(row, node_tags=self._store_nodes(tx, row.id))
         tx.execute("DELETE FROM placement_rule WHERE id = ?", (row.id,))
         tx.insert("placement_rule", **msgspec.structs.asdict(row))
+        if self.match:
+            tx.execute("DELETE FROM placement_match_any WHERE rule = ?", (row.id,))
+        if self.match == "any":
+            tx.insert("placement_match_any", rule=row.id)
         if select_vms(tx, row.id, limit=MAX_SELECTED[row.kind] + 1) > MAX_SELECTED[row.kind]:
             detail = phrase("such a rule can select at most {limit} VMs; make several", limit=MAX_SELECTED[row.kind])
             raise _invalid("/vms", detail)
         if row.is_enabled and not self._only_loosens():
             require_possible(tx, row)
-        rule = describe(tx, row.id)
-        names = ("kind", "soft", "enabled", "vms", "tags", "projects", "plans", "nodes")
-        settings = {name: getattr(rule, name) for name in names}
+        rule = _answer(tx, describe(tx, row.id))
+        names = ("kind", "soft", "enabled", "vms", "tags", "projects", "plans", "nodes", "match")
+        settings = {name: value for name in names if (value := getattr(rule, name)) is not msgspec.UNSET}
         tx.event(event, RESOURCE, row.id, event_text(event, name=row.name), settings=settings)
         return rule
 
     def _only_loosens(self) -> bool:
         """Return whether the request at most makes a rule soft. That is the way out of trouble, and never refused."""
-        others = (self.vms, self.tags, self.projects, self.plans, self.on, self.not_on, self.enabled)
+        others = (self.vms, self.tags, self.projects, self.plans, self.match, self.on, self.not_on, self.enabled)
         return self.soft is not False and not (self.together or self.apart) and all(each is None for each in others)
 
     def _with_selection(self, tx: Tx, old: StoredRule) -> StoredRule:
@@ -101,7 +114,7 @@ class _RuleFields(Command, frozen=True, kw_only=True):
             check_project(tx, project)
         lists = {
             "vms": self.vms,
-            "tags": self.tags and tuple(tag.lower() for tag in self.tags),
+            "tags": self.tags and tuple(map(normal_tag, self.tags)),
             "projects": self.projects,
             "plans": self.plans and tuple(get_plan(tx, plan).name for plan in self.plans),
         }
@@ -134,7 +147,7 @@ class _RuleFields(Command, frozen=True, kw_only=True):
     audit="create placement rule {name}",
     response=PlacementRule,
     status=201,
-    levels=(4,),
+    levels=(4, 5),
     positionals=("name",),
     examples=(
         "girginosvm placement rule create shop --vm web01,db01 --together",
@@ -143,8 +156,9 @@ class _RuleFields(Command, frozen=True, kw_only=True):
     ),
 )
 class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
-    """The rule selects the VMs of --vm, and those that match all of --tag, --project and --plan, also future ones. It
-    moves no VM: `balance plan` lists the moves that repair a broken rule."""
+    """The rule selects the VMs of --vm, and those that meet all of --tag, --project and --plan; with `--match any`,
+    one of them is enough. Future VMs count too. The rule moves no VM:
+    `balance plan` lists the moves that repair a broken rule."""
 
     name: Annotated[Name, field("Name of the rule.")]
 
@@ -168,7 +182,7 @@ class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
     summary="Change a placement rule",
     audit="change placement rule {rule}",
     response=PlacementRule,
-    levels=(4,),
+    levels=(4, 5),
     examples=("girginosvm placement rule set shop --soft", "girginosvm placement rule set dns --no-enabled"),
 )
 class ChangePlacementRule(_RuleFields, frozen=True, kw_only=True):
@@ -200,6 +214,7 @@ class DeletePlacementRule(Command, frozen=True, kw_only=True):
         name = get_rule(tx, self.rule).name
         tx.execute("DELETE FROM placement_member WHERE rule = ?", (self.rule,))
         tx.execute("DELETE FROM placement_node WHERE rule = ?", (self.rule,))
+        tx.execute("DELETE FROM placement_match_any WHERE rule = ?", (self.rule,))
         tx.execute("DELETE FROM placement_rule WHERE id = ?", (self.rule,))
         tx.event("placement-rule.deleted", RESOURCE, self.rule, event_text("placement-rule.deleted", name=name))
         return {"rule": self.rule, "name": name}

@@ -11,10 +11,11 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.service import node_names
+from girginosvm.features.shared import selector
 from girginosvm.features.vm.placement_rule.book import Kind, Rule, RuleBook
 from girginosvm.features.vm.placement_rule.contradictions import names_of
 from girginosvm.features.vm.placement_rule.loading import book_with, group_rules, load_rule
-from girginosvm.features.vm.placement_rule.records import RESOURCE, decode_list, get_rule
+from girginosvm.features.vm.placement_rule.records import RESOURCE, decode_list, get_rule, selector_of
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -29,15 +30,14 @@ UNION ALL SELECT project || '/' || anti_affinity, min(created_index), project ||
   AND (?1 = '' OR (project, anti_affinity) = (SELECT project, anti_affinity FROM vm WHERE id = ?1))
 GROUP BY project, anti_affinity"""
 _COLUMNS: Final = {"id": "id", "name": "name", "kind": "kind", "soft": "is_soft", "enabled": "is_enabled"}
-_NAMED_VMS: Final = """SELECT iif(project = 'default' AND (SELECT count(*) FROM vm twin WHERE twin.name = vm.name) = 1,
-  name, project || '/' || name) FROM vm WHERE id IN (SELECT value FROM json_each(?)) ORDER BY name, id"""
 _NAMED_NODES: Final = "SELECT name FROM placement_node JOIN node ON node.id = node WHERE rule = ? ORDER BY name, id"
 
 
 class PlacementRule(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: ``at-risk`` if a failover would break it or leave a VM off, ``moving`` while one of its VMs migrates,
     ``unused`` if it selects no VM. ``detail`` names the VMs in question, as does ``detail_said`` for translation.
-    ``nodes`` has names, and tags as ``tag:NAME``. ``group``: it is an anti-affinity group, which `vm set` changes."""
+    ``nodes`` has names, and tags as ``tag:NAME``. ``group``: it is an anti-affinity group, which `vm set` changes.
+    ``selection`` says in words which VMs it selects."""
 
     id: str
     name: str
@@ -54,6 +54,9 @@ class PlacementRule(msgspec.Struct, frozen=True, kw_only=True):
     plans: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
     group: bool = False
+    match: selector.Match | msgspec.UnsetType = msgspec.UNSET
+    selection: str | msgspec.UnsetType = msgspec.UNSET
+    selection_said: Message | msgspec.UnsetType = msgspec.UNSET
 
 
 class RuleMember(msgspec.Struct, frozen=True, kw_only=True):
@@ -122,12 +125,19 @@ def describe(db: Database, rule: str) -> PlacementRule:
         summary,
         enabled=row.is_enabled,
         state=summary.state if row.is_enabled else "disabled",
-        vms=tuple(db.column(_NAMED_VMS, (row.vms,))),
+        vms=selector.names_of(db, decode_list(row.vms)),
         tags=decode_list(row.tags),
         projects=decode_list(row.projects),
         plans=decode_list(row.plans),
         nodes=(*db.column(_NAMED_NODES, (rule,)), *(f"tag:{tag}" for tag in decode_list(row.node_tags))),
     )
+
+
+def with_selection(db: Database, rule: PlacementRule) -> PlacementRule:
+    """Add to a rule how its conditions combine, and its selection in words."""
+    chosen = selector_of(db, get_rule(db, rule.id))
+    words = selector.describe(db, chosen)
+    return msgspec.structs.replace(rule, match=chosen.match, selection=words.text, selection_said=words)
 
 
 def _describe_group(db: Database, project: str, group: str) -> PlacementRule:
@@ -154,7 +164,7 @@ class ListPlacementRules(ListQuery, frozen=True, kw_only=True):
         items = [
             _describe_group(reader, row["project"], group)
             if (group := row["anti_affinity"])
-            else describe(reader, row["id"])
+            else with_selection(reader, describe(reader, row["id"]))
             for row in rows
         ]
         return PlacementRules(items, cursor, reader.applied_index)
@@ -189,4 +199,5 @@ class ShowPlacementRule(Query, frozen=True, kw_only=True):
             )
             for each in first[:_MAX_LISTED_VMS]
         ]
-        return PlacementRuleDetails(**msgspec.structs.asdict(describe(reader, self.rule)), members=members)
+        rule = with_selection(reader, describe(reader, self.rule))
+        return PlacementRuleDetails(**msgspec.structs.asdict(rule), members=members)

@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.shared.selector import Selector
 from girginosvm.features.vm.placement_rule.book import Kind
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -50,6 +51,17 @@ def get_rule(db: Database, rule: str) -> StoredRule:
     if row is None:
         raise NotFound("placement-rule-missing", phrase("there is no placement rule {rule}", rule=rule))
     return row
+
+
+def selector_of(db: Database, rule: StoredRule) -> Selector:
+    """Return the selection of a rule."""
+    return Selector(
+        vms=decode_list(rule.vms),
+        tags=decode_list(rule.tags),
+        projects=decode_list(rule.projects),
+        plans=decode_list(rule.plans),
+        match="any" if db.one("SELECT 1 FROM placement_match_any WHERE rule = ?", (rule.id,)) else "all",
+    )
 
 
 def follow_name(tx: Tx, former: str, node: str) -> None:

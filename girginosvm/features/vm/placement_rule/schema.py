@@ -2,6 +2,7 @@
 
 The lists in ``placement_rule`` are JSON. ``vms`` keeps the ID of a VM that is gone, since a restore can bring it back.
 ``placement_member`` has the VMs that each enabled rule selects now. ``placement_check`` is empty between two commands.
+``placement_match_any`` has the rules whose VMs need to meet only one of their conditions.
 """
 
 from typing import Final
@@ -35,4 +36,5 @@ CREATE TABLE placement_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
         + _select_again("options_stored", "INSERT ON vm_option", "new.vm"),
         level=4,
     ),
+    SchemaChange(2, "CREATE TABLE placement_match_any (rule TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;", level=5),
 )

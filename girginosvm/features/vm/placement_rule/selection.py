@@ -6,18 +6,16 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from girginosvm.core.action import Command
+from girginosvm.features.shared import selector
 from girginosvm.features.vm.placement_rule.records import encode_list
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-_VMS: Final = "SELECT id, project, tags, (SELECT options ->> 'plan' FROM vm_option WHERE vm = vm.id) AS plan FROM vm"
-# The rule ``r`` selects the VM ``v``. An ID is found in the text of the list, which is much faster than to parse that.
-_SELECTS: Final = """r.is_enabled AND (instr(r.vms, json_quote(v.id)) OR r.tags || r.projects || r.plans <> '[][][]'
-  AND (r.projects = '[]' OR v.project IN (SELECT value FROM json_each(r.projects)))
-  AND (r.tags = '[]' OR v.tags <> '[]'
-    AND EXISTS (SELECT 1 FROM json_each(v.tags) tag WHERE instr(r.tags, json_quote(lower(tag.value)))))
-  AND (r.plans = '[]' OR v.plan IN (SELECT value FROM json_each(r.plans))))"""
-_ADD: Final = f"INSERT INTO placement_member SELECT r.id, v.id FROM placement_rule r, ({_VMS}) v WHERE {_SELECTS}"
+_VMS: Final = f"SELECT id, project, tags, {selector.PLAN} AS plan FROM vm"
+_SELECTS: Final = "r.is_enabled AND " + selector.stored_condition(
+    "r", matches_any="r.id IN (SELECT rule FROM placement_match_any)"
+)
+_ADD: Final = f"INSERT INTO placement_member SELECT r.id, vm.id FROM placement_rule r, ({_VMS}) vm WHERE {_SELECTS}"
 
 
 class NewVm(NamedTuple):
@@ -32,7 +30,7 @@ class NewVm(NamedTuple):
 def rules_for(db: Database, vm: NewVm) -> list[str]:
     """Return the IDs of the rules that will select a new VM."""
     return db.column(
-        "SELECT r.id FROM placement_rule r, (SELECT ? AS id, ? AS project, ? AS tags, ? AS plan) v "
+        "SELECT r.id FROM placement_rule r, (SELECT ? AS id, ? AS project, ? AS tags, ? AS plan) vm "
         f"WHERE {_SELECTS} ORDER BY r.id",
         (vm.id, vm.project, encode_list(vm.tags), vm.plan),
     )
@@ -41,12 +39,12 @@ def rules_for(db: Database, vm: NewVm) -> list[str]:
 def select_vms(tx: Tx, rule: str, *, limit: int) -> int:
     """Store the VMs of a new or changed rule, but no more than ``limit``. Returns their number."""
     tx.execute("DELETE FROM placement_member WHERE rule = ?", (rule,))
-    return tx.execute(f"{_ADD} AND r.id = ? ORDER BY v.id LIMIT ?", (rule, limit))
+    return tx.execute(f"{_ADD} AND r.id = ? ORDER BY vm.id LIMIT ?", (rule, limit))
 
 
 def select_changed_vms(tx: Tx, command: Command | None = None) -> None:
     """Store the rules of the VMs that are new, or whose tags, project or plan may have changed."""
     for vm in tx.column("SELECT id FROM placement_check ORDER BY id"):
         tx.execute("DELETE FROM placement_member WHERE vm = ?", (vm,))
-        tx.execute(f"{_ADD} AND v.id = ?", (vm,))
+        tx.execute(f"{_ADD} AND vm.id = ?", (vm,))
         tx.execute("DELETE FROM placement_check WHERE id = ?", (vm,))

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from girginosvm.core.access import Role
-from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
+from girginosvm.core.action import Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import VmOnHost
@@ -22,6 +22,7 @@ from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.protection.wish_status import describe_protection
+from girginosvm.features.shared import selector
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.shared_pool.service import waiting_among
@@ -35,6 +36,7 @@ from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.suspensions import describe_suspension
 from girginosvm.features.vm.vm_list.host_fields import host_fields
 from girginosvm.features.vm.vm_list.search import WORD_LISTS, find_candidates, within_scope
+from girginosvm.features.vm.vm_list.selection import SelectingList
 from girginosvm.features.vm.vm_list.source import (
     ALL_VMS,
     CHOSEN_VMS,
@@ -306,8 +308,15 @@ def node_id_of(reader: Reader, vm: str) -> str:
     return get_vm(reader, vm).node
 
 
-@action("GET /v1/vms", cli="vm list", permission="vm.read", summary="List VMs", response=Vms)
-class ListVms(ListQuery, frozen=True, kw_only=True):
+@action(
+    "GET /v1/vms",
+    cli="vm list",
+    permission="vm.read",
+    summary="List VMs",
+    response=Vms,
+    examples=("girginosvm vm list --tag db --project shop", "girginosvm vm list --tag db --node h1 --match any"),
+)
+class ListVms(SelectingList, frozen=True, kw_only=True):
     """`--foreign` also shows unmanaged VMs: libvirt VMs on the nodes that girginosvm does not manage."""
 
     foreign: Annotated[bool, field("Include unmanaged VMs.")] = False
@@ -316,7 +325,9 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Vms:
         stale_nodes = nodes.stale_nodes(reader)
         states = {vm.id: vm.state for vm in reader.viewpoint.host.changed.values() if vm.is_managed}
-        sql, params = self._rows_to_choose_from(reader, sorted(stale_nodes), list(states))
+        chosen = self.selector(reader)
+        among = selector.condition(chosen) if chosen else None
+        sql, params = self._rows_to_choose_from(reader, sorted(stale_nodes), list(states), among)
         params = (json_list(sorted(stale_nodes)), *params)
         if states:  # so that filter and order go by them, too
             sql, params = with_given_states(sql), (msgspec.json.encode(states).decode(), *params)
@@ -333,11 +344,20 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
         overlay = _overlay(reader, stale_nodes, [row["id"] for row in rows])
         listed = (to_record(_ListedVm, row) for row in rows)
         items = [Vm(**_vm_fields(reader, row, overlay), networks=row.network.split()) for row in listed]
-        return Vms(items, cursor, reader.applied_index)
+        if chosen is None:
+            return Vms(items, cursor, reader.applied_index)
+        words, count = selector.describe(reader, chosen), self._count(reader, selector.condition(chosen))
+        return Vms(items, cursor, reader.applied_index, words.text, words, count)
+
+    def _count(self, reader: Reader, among: selector.Condition) -> int:
+        if self.customer or reader.role is Role.BILLING:
+            of_customer = "SELECT name FROM project WHERE customer <> '' AND ? IN ('', customer)"
+            among = among.also(f"vm.project IN ({of_customer})", self.customer)
+        return selector.count_vms(reader, among)
 
     def _rows_to_choose_from(
-        self, reader: Reader, stale_nodes: list[str], changed: list[str]
-    ) -> tuple[str, tuple[str, ...]]:
+        self, reader: Reader, stale_nodes: list[str], changed: list[str], among: selector.Condition | None
+    ) -> tuple[str, tuple[str | int, ...]]:
         """Return the SQL for the VMs that can be on the page, and its parameters after the first.
 
         Below feature level 3 there are neither indexes nor customers, so these are all VMs, or none. The index
@@ -345,11 +365,15 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
         """
         only_of_customers = bool(self.customer) or reader.role is Role.BILLING
         unmanaged = (
-            f" UNION ALL {UNMANAGED_VMS}" if self.foreign and not (only_of_customers or reader.row_filter) else ""
+            f" UNION ALL {UNMANAGED_VMS}"
+            if self.foreign and not (only_of_customers or reader.row_filter or among)
+            else ""
         )
         if not reader.has_table("vm_list"):
+            if among and not only_of_customers:
+                return f"{ALL_VMS} WHERE {among.sql}", among.values
             return f"{ALL_VMS} WHERE false" if only_of_customers else ALL_VMS + unmanaged, ()
-        scope: dict[str, Any] = {"customer": self.customer, "only_of_customers": only_of_customers}
+        scope: dict[str, Any] = {"customer": self.customer, "only_of_customers": only_of_customers, "among": among}
         vms = find_candidates(
             reader, msgspec.structs.replace(self, limit=self.limit + len(changed)), stale_nodes, **scope
         )

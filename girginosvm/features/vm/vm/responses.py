@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.host.host_types import DiskBus, GuestOs, Limits, NicModel
 from girginosvm.core.host.tuning_types import Pinning
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.cluster.operation.responses import Operation
 from girginosvm.features.replication.protection.wish_status import VmProtection
 from girginosvm.features.vm.start_order.records import StartWait
@@ -175,8 +176,12 @@ class VmDetail(Vm, frozen=True, kw_only=True):
 
 
 class Vms(msgspec.Struct, frozen=True):
-    """A page of VMs."""
+    """A page of VMs. If the request selects VMs, ``selection`` says in words which, and ``selected_vms`` counts them
+    on all pages, without regard to the filter."""
 
     items: list[Vm]
     next: str
     applied_index: int
+    selection: str | msgspec.UnsetType = msgspec.UNSET
+    selection_said: Message | msgspec.UnsetType = msgspec.UNSET
+    selected_vms: int | msgspec.UnsetType = msgspec.UNSET

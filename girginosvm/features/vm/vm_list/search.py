@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from girginosvm.core.action import ListParameters
 from girginosvm.core.parsing.conditions import parse_condition
+from girginosvm.features.shared.selector import Condition
 from girginosvm.features.vm.vm_list.source import json_list
 from girginosvm.state.pagination import ListFields, SqlCondition, decode_cursor, filter_conditions, sort_order
 from girginosvm.state.reader import Reader
@@ -53,13 +54,19 @@ _MANY_VALUES: Final = 3000
 
 
 def find_candidates(
-    reader: Reader, request: ListParameters, stale_nodes: Sequence[str], *, customer: str, only_of_customers: bool
+    reader: Reader,
+    request: ListParameters,
+    stale_nodes: Sequence[str],
+    *,
+    customer: str,
+    only_of_customers: bool,
+    among: Condition | None = None,
 ) -> list[str]:
     """Return IDs among which are the managed VMs of a page and the first one after it, in any order.
 
     Raises Invalid ``list-invalid``.
     """
-    scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader)]
+    scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader), *_selected(among)]
     conditions = [*_owners_of_addresses(request), *_conditions(request, FIELDS), *scope]
     order = _order(request, FIELDS, conditions)
     if reader.row_filter and order.column == "name" and len(conditions) == 1:
@@ -78,9 +85,11 @@ def find_candidates(
     ]
 
 
-def within_scope(reader: Reader, vms: Sequence[str], *, customer: str, only_of_customers: bool) -> list[str]:
+def within_scope(
+    reader: Reader, vms: Sequence[str], *, customer: str, only_of_customers: bool, among: Condition | None = None
+) -> list[str]:
     """Return those of the VMs that a list for this customer, or for all customers, may have."""
-    scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader)]
+    scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader), *_selected(among)]
     where = " AND ".join(["id IN (SELECT value FROM json_each(?))", *(each.sql for each in scope)])
     params = (json_list(vms), *(value for each in scope for value in each.params))
     return reader.column(f"SELECT id FROM vm_list WHERE {where} ORDER BY id", params)
@@ -91,6 +100,12 @@ def _scope(customer: str, *, only_of_customers: bool) -> list[SqlCondition]:
         sql = "customer_name = (SELECT name FROM customer WHERE id = ?)"
         return [SqlCondition("customer", sql, (customer,), is_range=True, is_equality=True)]
     return [SqlCondition("customer", "customer_name > ''", (), is_range=True)] if only_of_customers else []
+
+
+def _selected(among: Condition | None) -> list[SqlCondition]:
+    if among is None:
+        return []
+    return [SqlCondition("", f"EXISTS (SELECT 1 FROM vm WHERE vm.id = vm_list.id AND {among.sql})", among.values)]
 
 
 def _visible_projects(reader: Reader) -> list[SqlCondition]:

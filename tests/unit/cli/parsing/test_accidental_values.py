@@ -114,8 +114,8 @@ def test_empty_value_does_not_stand_for_the_default(line: str, value: str) -> No
 
 
 def test_list_of_separators_only_is_empty() -> None:
-    with pytest.raises(CliError, match="--without is empty"):
-        parse_line("cluster recover --without ,")
+    with pytest.raises(CliError, match="--lost-node is empty"):
+        parse_line("cluster recover --lost-node ,")
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.records import open_alerts
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, command
 from girginosvm.features.monitoring.alert.rules.vms import vm_reference
+from girginosvm.features.shared import selector
 from girginosvm.state.records import Database, Record
 
 _MAX_VM_ALERTS: Final = 100
@@ -23,7 +24,7 @@ _NODES: Final = f"SELECT id, name, id AS node FROM node WHERE id {_AMONG} ORDER 
 # A VM that is switched off has no load, which is not the same as an unknown one.
 _VMS: Final = f"""SELECT id, name, node, project FROM vm WHERE id {_AMONG} AND doomed = ''
   AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id AND f.state IN ('stopped', 'crashed'))
-  AND (?2 = '' OR EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = ?2 COLLATE NOCASE))
+  AND {{selected}}
   AND id NOT IN ({TEMPORARY_VMS}) ORDER BY name, id"""
 
 
@@ -162,7 +163,10 @@ def _find(rule: str, situation: Situation) -> Iterator[Cause]:
     lasting = loads.lasting(now_ms) if loads else {}
     unknown = [key for key in alerts if loads is None or loads.is_unknown(key, now_ms)]
     keys = msgspec.json.encode([*lasting, *unknown]).decode()
-    sql, params = (_NODES, (keys,)) if watched.resource == "node" else (_VMS, (keys, limit.tag))
+    vms = selector.condition(selector.Selector(everything=not limit.tag, tags=(limit.tag,)))
+    sql, params = _NODES, [keys]
+    if watched.resource != "node":
+        sql, params = _VMS.format(selected=vms.sql), [keys, *map(str, vms.values)]
     for subject in db.load(_Subject, sql, params):
         was_over = subject.id not in lasting and alerts[subject.id].cleared_ms > 0
         yield Cause(

@@ -21,7 +21,9 @@ def test_a_new_policy_has_defaults_and_a_change_keeps_the_rest(cluster: PolicyCl
     first = cluster.set(all_vms=True, center=True, window=" 1,5H ")
     assert (keeps(first), first["window"], first["next_at"][10:16]) == ((0, 7, 4, 0), "1h30m", "T01:00")
     assert cluster.set(destination="", keep_monthly=6) == first | {"keep_monthly": 6}
-    assert cluster.set(tags=("db",)) == first | {"keep_monthly": 6, "all_vms": False, "tags": ["db"]}
+    tagged = cluster.set(tags=("db",))
+    words = {"selection": "VMs with the tag db", "selection_said": tagged["selection_said"]}
+    assert tagged == first | {"keep_monthly": 6, "all_vms": False, "tags": ["db"]} | words
     assert cluster.set(cron="30  2 * * *")["next_at"][10:16] == "T02:30"
     assert keeps(cluster.set("other", center=True, keep_last=3)) == (3, 0, 0, 0)
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.features.backup.check.commands import VerifyVmBackup
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.policy.records import get_policy
 from girginosvm.features.backup.policy.restore_tests import AttemptRestoreTest, next_test
-from girginosvm.features.backup.policy.selection import count_vms, selected
+from girginosvm.features.backup.policy.selection import selected
 from girginosvm.features.backup.restore_test.records import vms_with_failed_tests, vms_with_postponed_tests
+from girginosvm.features.shared.selector import count_vms
 from girginosvm.features.storage.pool.commands import ReportPool
 from tests.support.feature_engine import NODE
 from tests.support.policy_cluster import DAY_MS, HOUR_MS, PolicyCluster
@@ -35,6 +37,14 @@ def test_test_is_monthly_although_the_retention_deletes_the_tested_backup(cluste
     assert (send_test(cluster), cluster.column("SELECT result FROM restore_test")) == (None, [])
     cluster.wait(2 * DAY_MS)
     assert send_test(cluster) == web
+
+
+def test_test_that_a_user_requests_has_one_event(cluster: PolicyCluster, web: str) -> None:
+    backup = cluster.value("SELECT id FROM vm_backup WHERE vm = ?", web)
+    cluster.engine.run(VerifyVmBackup(backup=backup, boot=True))
+    assert cluster.engine.event_texts("vm.restore-test-asked") == [
+        f"a restore test of VM web with backup {backup} was requested"
+    ]
 
 
 def test_new_vm_waits_a_day(cluster: PolicyCluster) -> None:

@@ -111,8 +111,19 @@ export async function send(method, path, body = {}, key = newKey(), why = "") {
     ...(hasNoIdempotencyKey(path, method) ? {} : { "Idempotency-Key": key }),
     ...(headerText(why) ? { "X-Why": encodeHeader(headerText(why)) } : {}),
   };
-  const answer = await request(path, { method, extraHeaders, body: JSON.stringify(body) });
-  return answer.status === 204 ? null : answer.json();
+  try {
+    const answer = await request(path, { method, extraHeaders, body: JSON.stringify(body) });
+    return answer.status === 204 ? null : await answer.json();
+  } catch (problem) {
+    if (problem.code !== "vm-hibernated" || !(await isMemoryDiscarded(path, body))) throw problem;
+    return send(method, path, body, newKey(), why);
+  }
+}
+
+// Any change of a hibernated VM can be refused because of its saved memory. The user may then discard that memory.
+async function isMemoryDiscarded(path, body) {
+  const vmPath = /^\/v1\/vms\/[^/]+/.exec(path)?.[0] ?? (body.vm && `/v1/vms/${encodeURIComponent(body.vm)}`);
+  return Boolean(vmPath) && (await import("./pages/vm/vm_pause.js")).offerDiscard(vmPath);
 }
 
 /** All rows of a list, page by page. `onPage(rows)` is called after each page but the last. */

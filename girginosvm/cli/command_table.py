@@ -7495,6 +7495,24 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
     },
     {
+        'name': 'vm hibernate',
+        'method': 'POST',
+        'path': '/v1/vms/{vm}/hibernate',
+        'kind': 'command',
+        'summary': 'Save the memory of a VM and stop it; the next start continues',
+        'doc': "The memory is written to a storage pool of the VM's node. Until `vm start`, the disks, the hardware and the node of the VM cannot change. Backups and snapshots work, and are crash-consistent.",
+        'positionals': ['vm'],
+        'examples': [
+            'girginosvm vm hibernate web01',
+            'girginosvm vm hibernate web01 --discard-memory',
+        ],
+        'fields': [
+            {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
+            {'name': 'discard_memory', 'help': 'Delete the saved memory of a hibernated VM. Its next start is a boot, as after a power failure.', 'flag': 'discard-memory', 'type': 'bool', 'default': False},
+        ],
+        'idempotent': True,
+    },
+    {
         'name': 'vm import',
         'method': 'POST',
         'path': '/v1/imports',
@@ -8043,6 +8061,20 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
     },
     {
+        'name': 'vm pause',
+        'method': 'POST',
+        'path': '/v1/vms/{vm}/pause',
+        'kind': 'command',
+        'summary': 'Pause a VM; it keeps its memory',
+        'doc': "The guest's processors stop until `vm resume`. The VM keeps its node, its protection and its bill, and stays paused in a migration. If its host fails or reboots, the memory is lost and the VM stays off.",
+        'positionals': ['vm'],
+        'examples': [],
+        'fields': [
+            {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
+        ],
+        'idempotent': True,
+    },
+    {
         'name': 'vm placement',
         'method': 'GET',
         'path': '/v1/placement',
@@ -8135,6 +8167,20 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
         'destructive': True,
         'preview_path': '/v1/vms/{vm}/recover',
+    },
+    {
+        'name': 'vm resume',
+        'method': 'POST',
+        'path': '/v1/vms/{vm}/resume',
+        'kind': 'command',
+        'summary': 'Let a paused VM continue',
+        'doc': 'Ends only the pause of `vm pause`. A guest that a full disk, a migration or a fault has paused stays paused. A hibernated VM continues with `vm start`.',
+        'positionals': ['vm'],
+        'examples': [],
+        'fields': [
+            {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
+        ],
+        'idempotent': True,
     },
     {
         'name': 'vm serial',
@@ -8326,7 +8372,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/start',
         'kind': 'command',
         'summary': 'Start a VM',
-        'doc': "A paused VM is resumed. If the VM's node is unreachable, the VM is started when the node is back, and earlier requests to shut it down, reboot it or delete it are cancelled. `vm recover` runs it on another node. A start of one VM does not wait for its start order, and ends such a wait.",
+        'doc': "A paused VM is resumed, and a hibernated VM continues from its saved memory. If the VM's node is unreachable, the VM is started when the node is back, and earlier requests to shut it down, reboot it or delete it are cancelled. `vm recover` runs it on another node. A start of one VM does not wait for its start order, and ends such a wait.",
         'positionals': ['vm'],
         'examples': [],
         'fields': [

@@ -160,8 +160,6 @@ class CommandLine:
         prog = self._console.prog
         names = [str(command["name"]) for command in self._commands]
         resource = words[0] if commands.subcommands(self._commands, words[:1]) else "--help"
-        if error := suggestions.not_possible(names, words, prog):
-            raise error
         suggestion = suggestions.suggest_command(names, words)
         hint = f"did you mean '{prog} {suggestion}'?" if suggestion else f"to list the commands: {prog} {resource}"
         raise usage_error(f"unknown command {' '.join(words[:3])!r}", hint)

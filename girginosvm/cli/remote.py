@@ -93,7 +93,15 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
             return confirmation.dry_run([invocation], client, console)
         confirmation.confirm([invocation], client, console)
     can_server_wait = not options._no_wait and options._timeout is None and not console.stderr_is_tty
-    response, ended = send(invocation, client, can_server_wait=can_server_wait)
+    try:
+        response, ended = send(invocation, client, can_server_wait=can_server_wait)
+    except CliError as error:
+        if error.code != "vm-hibernated":
+            raise
+        from girginosvm.cli import hibernation  # rarely needed
+
+        hibernation.discard_if_confirmed(invocation, error, client, console)
+        response, ended = send(invocation, client, can_server_wait=can_server_wait)
     value = response.value
     operation = str(value.get("operation") or "") if isinstance(value, dict) else ""
     is_begun = response.status == 202 or command["name"].startswith("storage pool ")  # not each new pool has one

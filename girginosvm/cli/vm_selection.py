@@ -23,7 +23,7 @@ from girginosvm.core.texts.command_names import shown_name
 _BOOLEANS: Final = ("true", "false", "yes", "no", "1", "0")
 _CHOICES: Final = {
     "state": (
-        *("running", "stopped", "paused", "crashed", "failed"),
+        *("running", "stopped", "paused", "hibernated", "crashed", "failed"),
         *("building", "starting", "stopping", "destroying", "unknown"),
     ),
     "desired": ("on", "off"),

@@ -73,6 +73,7 @@ FEATURES: Final = (
     "transfer.vm_export.feature",
     "transfer.vm_import.feature",
     "access.customer.feature",
+    "vm.pause.feature",  # before the features whose `after_command` records the power of VMs
     "tenants.suspension.feature",
     "tenants.tenant.feature",
     "tenants.self_service.offer_feature",

@@ -69,6 +69,10 @@ class Domains(Protocol):
         a paused guest is resumed, and a VM that is off raises HostError ``domain-off``."""
         ...
 
+    async def pause_guest(self, vm: str, *, generation: int) -> None:
+        """Pause a guest that runs, until ``start``. Any other guest keeps its state and its reason."""
+        ...
+
     async def lock_disks(self, vm: str) -> None:
         """Let a guest that has migrated here lock its disks for writing, without resuming it.
 

@@ -68,6 +68,18 @@ class Snapshots(Protocol):
         """Power the VM off, and return its disks to the snapshot. With memory, it is paused in that state then."""
         ...
 
+    async def save_memory(self, vm: str, path: str) -> None:
+        """Write the memory of a guest to a file, and end the guest. After an error the guest continues.
+
+        Raises HostError ``domain-off`` if the VM is off, unless an earlier call has saved it to that file."""
+        ...
+
+    async def load_memory(self, spec: SnapshotSpec) -> None:
+        """Give a stopped VM the paused guest that ``save_memory`` has saved, and then delete the file.
+
+        ``Domains.start`` lets that guest continue. Without the file, the VM stays off. An error keeps the file."""
+        ...
+
     async def delete(self, spec: SnapshotSpec) -> None:
         """Free its space, if it exists, also while the VM runs."""
         ...

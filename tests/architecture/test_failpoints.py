@@ -27,6 +27,7 @@ DRIVER_FILES = (
     "hypervisor/guest_probe/",
     "hypervisor/host_network/",
     "hypervisor/passthrough/",
+    "hypervisor/pauses/",
     "hypervisor/pool_disks/",
     "hypervisor/trial/",
     "hypervisor/warm_standby/",

@@ -61,7 +61,7 @@ request reservation reserve_policy restore_test restore_test_status safeguard sa
 second_factor_role second_site security_group selftest_part selftest_run selftest_step shared_pool sign_in_attempt
 sign_in_settings sign_in_source site ssh_key start_order_check strict_contracts suspension_check tenant_recovery_code
 tenant_second_factor tenant_session_use tenant_token tenant_user token traffic traffic_volume update_mirror usage_change
-project_offer usage_device usage_interval user user_group vm_default vm_list_change vm_owner
+pause_check project_offer usage_device usage_interval user user_group vm_default vm_list_change vm_owner
 """
 _SUSPECT = re.compile("delet|purge|doom|remov|discard|destroy|wipe")
 

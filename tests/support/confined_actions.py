@@ -51,7 +51,7 @@ _RULE = {"protocol": "tcp", "ports": "22"}
 
 ACTIONS: dict[str, Row] = {
     # Changes that both can make
-    **_rows("StartVm RebootVm CreateSnapshot RemoveVmBackup"),
+    **_rows("StartVm RebootVm PauseVm ResumeVm HibernateVm CreateSnapshot RemoveVmBackup"),
     "StopVm": Row({"force": True}),
     "DestroyVm": Row({"force": True, "purge": True}),
     "CreateVm": Row({"name": "new", **_PLAN}),

@@ -232,6 +232,24 @@ def expect(content: str, *snapshots: str) -> Callable[[Node, Any], None]:
     return check
 
 
+def create_hibernated_vm(node: Node) -> str:
+    vm = create_running_vm(node)
+    wait_for_success(node, node.call("POST", f"/v1/vms/{vm}/hibernate", {}))
+    return vm
+
+
+def expect_state(state: str, reason: str) -> Callable[[Node, Any], None]:
+    """Return a clean-up that first checks the operation, and the state of the VM with its reason."""
+
+    def check(node: Node, answer: Any) -> None:
+        wait_for_success(node, answer)
+        vm = node.call("GET", f"/v1/vms/{answer['vm']}")
+        assert (vm["state"], vm["state_reason"]) == (state, reason)
+        destroy_vm(node, answer)
+
+    return check
+
+
 def create_vm_and_retained_disk(node: Node) -> tuple[str, str]:
     wait_for_success(node, node.call("DELETE", f"/v1/vms/{create_stopped_vm(node)}"))
     return create_running_vm(node), node.call("GET", "/v1/disks")["items"][0]["id"]
@@ -271,6 +289,27 @@ CRASH_CASES = (
         request_action("POST", "/v1/vms/{prepared}/snapshots/one/revert", {}),
         create_vm_with_snapshot,
         expect("old", "one"),
+    ),
+    CrashCase(
+        "pause",
+        "agent/domains.pause_guest",
+        request_action("POST", "/v1/vms/{prepared}/pause", {}),
+        create_running_vm,
+        expect_state("paused", "user"),
+    ),
+    CrashCase(
+        "hibernate",
+        "agent/snapshots.save_memory",
+        request_action("POST", "/v1/vms/{prepared}/hibernate", {}),
+        create_running_vm,
+        expect_state("hibernated", "saved"),
+    ),
+    CrashCase(
+        "start after hibernate",
+        "agent/snapshots.load_memory",
+        request_action("POST", "/v1/vms/{prepared}/start", {}),
+        create_hibernated_vm,
+        expect_state("running", "unpaused"),
     ),
     CrashCase(
         "snapshot rm",

@@ -44,6 +44,7 @@ from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_offers import record_offers
 from tests.support.recorded_orders import record_orders
 from tests.support.recorded_passkeys import record_passkeys
+from tests.support.recorded_pauses import record_pauses
 from tests.support.recorded_placement import record_migrations, record_nodes
 from tests.support.recorded_placement_rules import record_placement_rules
 from tests.support.recorded_plans import record_plans
@@ -131,6 +132,7 @@ def record_log(engine: Engine) -> None:
         record_checklist,
         record_grants,
         record_vm_defaults,
+        record_pauses,
         record_shared_pools,
         record_pool_disks,
         record_expiry,

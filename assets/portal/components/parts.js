@@ -13,6 +13,7 @@ const SHAPES = {
   deleting: "work",
   working: "work",
   paused: "attn",
+  hibernated: "stop",
   suspended: "attn",
   failed: "fault",
   damaged: "fault",

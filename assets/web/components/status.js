@@ -12,6 +12,7 @@ const STATUS_KINDS = {
   healthy: "ok",
   active: "ok",
   stopped: "stop",
+  hibernated: "stop",
   suspended: "stop",
   foreign: "stop",
   disabled: "stop",

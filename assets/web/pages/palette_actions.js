@@ -50,7 +50,7 @@ const VM_TABS = [
   ["events", "events"],
 ];
 
-const isSettled = (vm) => ["running", "stopped"].includes(vm.state);
+const isSettled = (vm) => ["running", "stopped", "hibernated"].includes(vm.state);
 const withoutEllipsis = (text) => text.replace("…", "");
 
 // All that this user may do with VMs: {icon, text, words, run(vm), isPossible(vm), isWrite, needsName}.

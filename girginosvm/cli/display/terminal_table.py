@@ -79,7 +79,7 @@ _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _STATE_STYLES: Final = {
     **dict.fromkeys(("running", "done", "ready", "protected", "active"), "green"),
     **dict.fromkeys(("failed", "crashed", "frozen", "unreachable"), "red"),
-    **dict.fromkeys(("unknown", "paused", "unprotected"), "yellow"),
+    **dict.fromkeys(("unknown", "paused", "hibernated", "unprotected"), "yellow"),
 }
 
 

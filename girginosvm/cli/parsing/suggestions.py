@@ -13,10 +13,6 @@ from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import CliError, usage_error
 from girginosvm.core.texts.command_names import shown_name
 
-# What this release cannot do, how users of other platforms ask for it, and what is possible instead.
-_NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
-    ("pausing a VM", ("pause", "resume", "hibernate"), "shut it down: {prog} vm stop VM"),
-)
 # Names that other platforms use, and that `aliases` does not accept: for whole commands, for their last word, and for
 # resources.
 _COMMAND_ALIASES: Final = {
@@ -101,27 +97,8 @@ _OPTION_ALIASES: Final = {
 _FILTER_COLUMNS: Final = frozenset({"state", "node", "name", "status", "image", "network", "kind"})
 
 
-def not_possible(names: Sequence[str], words: Sequence[str], prog: str) -> CliError | None:
-    """Return the error for a command that is known from other platforms, but not possible in this release.
-
-    ``names`` are the commands of this release.
-    """
-    if not words or _has_subcommands(names, words):
-        return None
-    resource = _find_resource(names, words[0])
-    verb = words[1:] if resource in ("vm", "node") else [] if resource else words
-    for reason, verbs, hint in _NOT_POSSIBLE:
-        if any(_starts_with(verb, other.split()) for other in verbs):
-            return usage_error(f"not possible yet: {reason}", hint.format(prog=prog))
-    return None
-
-
 def _starts_with(words: Sequence[str], start: Sequence[str]) -> bool:
     return list(words[: len(start)]) == list(start)
-
-
-def _has_subcommands(names: Sequence[str], words: Sequence[str]) -> bool:
-    return any(_starts_with(name.split(), words[:2]) for name in names)
 
 
 def suggest_command(names: Sequence[str], words: Sequence[str]) -> str:

@@ -32,6 +32,10 @@ class Definition(msgspec.Struct, frozen=True, kw_only=True):
     obstacles: tuple[Message, ...] = ()
 
 
+# Follows the path of a file with saved memory until that file is complete.
+UNFINISHED_MEMORY = ".unfinished"
+
+
 class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A snapshot inside the qcow2 files ``disks``. ``memory_path``: the file for the guest's memory, or empty.
     ``domain``: the VM as it is on this host now, since the memory may have been saved on another one.

@@ -181,6 +181,9 @@ class FakeVolumes:
             raise HostError("program-failed", f"Logical volume {path} in use")
         with self._state.edit("volumes") as volumes:
             volumes.pop(path, None)
+        if path in (holder := self._shared.holder_of(path)).section("saved_memory"):
+            with holder.edit("saved_memory") as saved:
+                del saved[path]
         for section in ("replica_data", "thin_volumes", "allocated", "bases", "overlays"):
             if path in self._state.section(section):
                 with self._state.edit(section) as data:

@@ -172,6 +172,14 @@ class FakeDomains:
         await self._state.apply_faults("domains.start")
         await self.start_admitted(vm, generation, reboots, may_boot=may_boot)
 
+    async def pause_guest(self, vm: str, *, generation: int) -> None:
+        """See ``Domains``."""
+        await self._state.apply_faults("domains.pause_guest")
+        record = _require_domain(self._state.section("domains"), vm)
+        _require_managed(record, generation)
+        if record.power is PowerState.RUNNING:
+            self.pause(vm)
+
     async def lock_disks(self, vm: str) -> None:
         """See ``Domains``."""
         await self._state.apply_faults("domains.lock_disks")
@@ -504,7 +512,7 @@ class FakeDomains:
             record.stop(power, reason)
             domains[vm] = msgspec.to_builtins(record)
         self.backup_jobs.end_qemu(vm, has_shut_down=reason == "shutdown")
-        self.shared_pools.close_disks(vm, is_clean=reason in ("shutdown", "destroyed", "migrated"))
+        self.shared_pools.close_disks(vm, is_clean=reason in ("shutdown", "destroyed", "migrated", "saved"))
         self._emit(vm, "stopped")
 
     def pause(self, vm: str, *, reason: str = "user") -> None:

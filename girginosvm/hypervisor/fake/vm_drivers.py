@@ -22,6 +22,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.guest_state import Guest
 from girginosvm.hypervisor.fake.pools import require_visible
 from girginosvm.hypervisor.fake.processors import require_runnable
+from girginosvm.hypervisor.fake.replicas import require_primary
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph
 from girginosvm.hypervisor.fake.shared_storage.volumes import SharedVolumes
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -137,7 +138,9 @@ class FakeSnapshots:
             with self._state.edit("snapshots") as snapshots:
                 snapshots[spec.id] = {disk.path: contents.get(disk.path, "") for disk in spec.disks}
         self._shared.save_sizes(spec)
-        return "memory" if spec.memory_path else "frozen" if self._domains.has_guest(spec.vm) else "stopped"
+        if spec.memory_path or not self._domains.has_guest(spec.vm):
+            return "memory" if spec.memory_path else "stopped"
+        return "crash" if self._state.section("domains")[spec.vm]["power"] == PowerState.PAUSED else "frozen"
 
     async def resume_guest(self, vm: str) -> None:
         """``create`` is one step here, and leaves nothing frozen."""
@@ -170,6 +173,40 @@ class FakeSnapshots:
             self._domains.guests.load(spec.vm, saved, defines=False)
             if spec.domain is not None:
                 self._domains.guests.set_limits(spec.vm, spec.domain.limits)
+
+    async def save_memory(self, vm: str, path: str) -> None:
+        """See ``Snapshots``. The section ``saved_memory`` has the guest, by the path of its file."""
+        await self._state.apply_faults("snapshots.save_memory")
+        self._domains.require_responding(vm)
+        holder = self._shared.holder_of(path)
+        if self._domains.has_guest(vm):
+            self._domains.backup_jobs.require_no_job(vm)
+            (domain,) = await self._domains.observe([vm])
+            with holder.edit("saved_memory") as saved:
+                saved[path] = msgspec.to_builtins((domain.processor, domain.nested, self._domains.guests.save(vm)))
+            self._domains.kill(vm, reason="saved")
+        elif path not in holder.section("saved_memory"):
+            raise HostError("domain-off", "cannot save the memory of the VM: it is not running")
+
+    async def load_memory(self, spec: SnapshotSpec) -> None:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.load_memory")
+        holder = self._shared.holder_of(spec.memory_path)
+        stored = holder.section("saved_memory").get(spec.memory_path)
+        if stored is not None and not self._domains.has_guest(spec.vm):
+            processor, nested, guest = msgspec.convert(stored, tuple[GuestProcessor | None, bool | None, Guest])
+            await self._shared.pools.require(*(disk.path for disk in spec.disks if is_on_ceph(disk.path)))
+            require_primary(self._state, spec.vm, (disk.path for disk in spec.disks))
+            self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
+            require_runnable(self._state, processor)
+            self._domains.restore_paused(spec.vm, processor, nested)
+            self._domains.pause(spec.vm, reason="migration")
+            self._domains.backup_jobs.begin_qemu(spec.vm)
+            self._domains.guests.load(spec.vm, guest, defines=False)
+            if spec.domain is not None:
+                self._domains.guests.set_limits(spec.vm, spec.domain.limits)
+        with holder.edit("saved_memory") as saved:
+            saved.pop(spec.memory_path, None)
 
     def _read(self, source: DiskSpec | VolumeSpec, snapshot: str) -> str | None:
         """Return what a qcow2 file or Ceph has in a snapshot, or what a raw volume has; None if it does not exist."""

@@ -117,6 +117,11 @@ class LibvirtDomains:
                 await self._gate.probe(disks)
                 await call(partial(start, may_wait=True), is_separate=True)
 
+    async def pause_guest(self, vm: str, *, generation: int) -> None:
+        """See ``Domains``."""
+        pause = partial(_pause, vm=vm, generation=generation)
+        await self._call_for_vm(vm, f"pausing {vm}", pause, is_separate=True)
+
     async def lock_disks(self, vm: str) -> None:
         """See ``Domains``."""
         await self._call_for_vm(vm, f"locking the disks of {vm}", partial(lock_disks, vm=vm), is_separate=True)
@@ -278,6 +283,13 @@ def create_directories(connection: Any, sockets: Iterable[str], logs: Iterable[s
             Path(path).parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise HostError("directory-refused", f"cannot create {error.filename}: {error.strerror}") from error
+
+
+def _pause(connection: Any, vm: str, generation: int) -> None:
+    domain = require_domain(connection, vm)
+    require_managed(domain, generation)
+    if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING:
+        domain.suspend()
 
 
 def _shutdown(connection: Any, vm: str, generation: int) -> str:

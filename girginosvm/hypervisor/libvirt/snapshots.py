@@ -32,10 +32,11 @@ from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
-from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
+from girginosvm.hypervisor.libvirt.managed_domains import find_running, metadata_of, require_running, write_metadata
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
+from girginosvm.hypervisor.pauses import saved_memory
 from girginosvm.hypervisor.qemu_monitor import block_nodes, job_socket, monitor
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path
@@ -95,13 +96,16 @@ class LibvirtSnapshots:
         in_thread = None if capture is None else _for_thread(capture)
         create = partial(_create, spec=spec, capture=in_thread, gate=self._gate, needs_pause=needs_pause)
         call = asyncio.create_task(self._with_guest(spec.vm, "creating a snapshot", create))
+        return await self._wait_for(call, spec.vm, saves_memory=bool(spec.memory_path))
+
+    async def _wait_for(self, call: asyncio.Task[AnswerT], vm: str, *, saves_memory: bool) -> AnswerT:
         try:
             return await asyncio.shield(call)
         except asyncio.CancelledError:
             while not call.done():
-                if spec.memory_path:
+                if saves_memory:
                     with contextlib.suppress(HostError):  # the job has not begun yet, or has ended
-                        await self._with_guest(spec.vm, "cancelling a snapshot", lambda guest: guest.abortJob())
+                        await self._with_guest(vm, "cancelling a snapshot", lambda guest: guest.abortJob())
                 await asyncio.wait([call], timeout=_ABORT_INTERVAL_S)
             await asyncio.gather(call, return_exceptions=True)
             raise
@@ -129,6 +133,20 @@ class LibvirtSnapshots:
                 lambda connection: _load_memory(connection, spec, self._gate),
                 timeout_s=_TIMEOUT_S,
             )
+
+    async def save_memory(self, vm: str, path: str) -> None:
+        """See ``Snapshots``."""
+        save = partial(saved_memory.save, vm=vm, path=Path(path))
+        call = self._connection.call_separately(f"saving the memory of {vm}", save, timeout_s=_TIMEOUT_S)
+        await self._wait_for(asyncio.create_task(call), vm, saves_memory=True)
+
+    async def load_memory(self, spec: SnapshotSpec) -> None:
+        """See ``Snapshots``."""
+        paths = [disk.path for disk in spec.disks]
+        await self._gate.probe(paths)
+        self._gate.require_room(paths)
+        load = partial(_load_once, spec=spec)
+        await self._connection.call_separately(f"loading the memory of {spec.vm}", load, timeout_s=_TIMEOUT_S)
 
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
@@ -268,13 +286,27 @@ def _save_memory(domain: Any, path: str) -> None:
     fsync_path(Path(path).parent)
 
 
-def _load_memory(connection: Any, spec: SnapshotSpec, gate: WriteGate) -> None:
-    """The guest runs for a moment. Otherwise it could not be told from one that a migration has paused."""
+def _load_once(connection: Any, spec: SnapshotSpec) -> None:
+    """The guest stays paused, and so writes nothing, until its file is gone."""
+    if find_running(connection, spec.vm) is None and Path(spec.memory_path).exists():
+        _restore_paused(connection, spec)
+    domain = find_running(connection, spec.vm)
+    if domain is not None and (metadata := metadata_of(domain)):  # the memory has an older generation
+        write_metadata(domain, replace(metadata, ended=0))
+    saved_memory.use_up(Path(spec.memory_path))
+
+
+def _restore_paused(connection: Any, spec: SnapshotSpec) -> None:
     definition = connection.saveImageGetXMLDesc(spec.memory_path, libvirt.VIR_DOMAIN_SAVE_IMAGE_XML_SECURE)
     if spec.domain is not None:
         definition = _on_this_host(definition, spec.domain)
     create_directories(connection, *sockets_and_logs(definition))
     connection.restoreFlags(spec.memory_path, definition, libvirt.VIR_DOMAIN_SAVE_PAUSED)
+
+
+def _load_memory(connection: Any, spec: SnapshotSpec, gate: WriteGate) -> None:
+    """The guest runs for a moment. Otherwise it could not be told from one that a migration has paused."""
+    _restore_paused(connection, spec)
     domain = require_running(connection, spec.vm)
     gate.release_or_end(domain)
     domain.suspend()

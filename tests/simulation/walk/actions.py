@@ -92,6 +92,11 @@ def _change_vm(c):
     return {"vm": vm.name} | change()
 
 
+def _hibernate_vm(c):
+    vm = c.suitable_vm(lambda c, vm: vm.state in ("running", "paused", "hibernated"))
+    return {"vm": vm.name, "discard_memory": vm.state == "hibernated"}
+
+
 def _grow_disk(c):
     vm = c.suitable_vm(has_changeable_disks)
     disk = c.one(*vm.disks)
@@ -301,6 +306,9 @@ COMMANDS = {
     "SuspendVm": (1, _of_vm()),
     "UnsuspendVm": (3, lambda c: {"vm": c.item("ListVms", lambda vm: vm.suspended).id}),
     "RebootVm": (2, _of_vm(runs, force=_EITHER)),
+    "PauseVm": (2, _of_vm(runs)),
+    "ResumeVm": (3, lambda c: {"vm": c.item("ListVms", lambda vm: vm.state == "paused").id}),
+    "HibernateVm": (3, _hibernate_vm),
     "DestroyVm": (2, _of_vm(purge=_EITHER, force=(True, True, False))),
     "AdoptVm": (6, lambda c: {"vm": c.item("ListVms", lambda vm: not vm.ours, foreign=True).id}),
     "ConvertVm": (20, _convert_vm),
@@ -429,6 +437,7 @@ PREPARED_BY = {
     "AdoptVm": ("define_unmanaged_vm",),
     "ConvertVm": ("define_unmanaged_vm", "AdoptVm", "StopVm"),
     "UnsuspendVm": ("SuspendVm",),
+    "ResumeVm": ("PauseVm",),
     "DetachDisk": ("AddDisk",),
     "FailOperation": ("RebootVm",),
     "ConfirmFirewall": ("SetPreset",),

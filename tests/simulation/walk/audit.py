@@ -38,6 +38,7 @@ _EVENTS_OF_NODES = {
     "vm.new-copy-given-up",
     *("vm.old-guest-ended", "node.started-without-quorum"),
     *("vm.standby-set", "vm.protection-waits", "vm.protection-stays"),
+    *("vm.left-off", "vm.continued", "vm.memory-discarded"),
     "backup.work-taken-over",
     *("balance.planned", "balance.move-began"),
     "node.replication-address",

@@ -150,6 +150,23 @@ class Snapshots(FakeSnapshots):
     def __init__(self, host):
         super().__init__(host.state, host.domains)
         self._host = host
+        self._disks_at_save = {}  # by the file of the memory
+        self.outdated = []  # VMs whose saved memory was loaded although their disks had changed
+
+    def _disks_of(self, vm):
+        disks = (disk for disk in self._host.definition(vm).disks if not disk.read_only)
+        return [(disk.path, self._host.read(disk.path)) for disk in disks]
+
+    async def save_memory(self, vm, path):
+        await super().save_memory(vm, path)
+        self._disks_at_save.setdefault(path, self._disks_of(vm))
+
+    async def load_memory(self, spec):
+        had_guest = self._host.guest(spec.vm)
+        await super().load_memory(spec)
+        saved = self._disks_at_save.get(spec.memory_path)
+        if saved and not had_guest and self._host.guest(spec.vm) and saved != self._disks_of(spec.vm):
+            self.outdated.append(spec.vm)
 
     async def export(self, snapshot, source, target, volume=None):
         await super().export(snapshot, source, target, volume)

@@ -43,6 +43,7 @@ def find_violations(cluster):
     violations += check_devices(cluster)
     violations += wrong_members(cluster)
     violations += _check_shared_pools(cluster)
+    violations += _check_saved_memory(cluster)
     check_usage(cluster.engine.reader)
     if cluster.engine.reader.has_table("vm_list"):
         violations += [f"lists: the row of {vm} is outdated" for vm in outdated_vms(cluster.engine.reader)]
@@ -90,10 +91,24 @@ def _check_shared_pools(cluster):
     yield from _compare("snapshots", found, listed)
     for pool in pools:
         size = sum(size for path, size in section("volumes").items() if path.startswith(f"{pool.path}/"))
-        if size != pool.booked_bytes:
+        if size + _saved_bytes(cluster, pool) != pool.booked_bytes:
             yield f"bookings: {pool.booked_bytes / GIB:g} GiB are booked in {pool.path}, which has {size / GIB:g}"
     for row in cluster.engine.rows("SELECT * FROM disk_client WHERE state = 'fencing'"):
         yield f"fences: {row['address']} is not fenced: {row['problem']}"
+
+
+def _check_saved_memory(cluster):
+    """Exactly the hibernated VMs have saved memory, and no guest has continued on disks that changed meanwhile."""
+    hosts = [node.host for node in cluster.nodes]
+    states = (hosts[0].state.storage, *(host.state for host in hosts))
+    files = [Path(path).name[:36] for state in states for path in state.section("saved_memory")]
+    yield from _compare("saved memory", files, [vm.id for vm in cluster.vms() if vm.state == "hibernated"])
+    yield from (f"saved memory: {vm} continued on other disks" for host in hosts for vm in host.snapshots.outdated)
+
+
+def _saved_bytes(cluster, pool):
+    rows = cluster.engine.rows("SELECT size_bytes FROM vm_hibernation WHERE pool = ?", pool.id)
+    return sum(row["size_bytes"] for row in rows)
 
 
 def _local(paths):
@@ -127,6 +142,8 @@ class _NodeAudit:
         for vm in self._defined:
             record, guest = self._section("domains")[vm.id], self._host.guest(vm.id)
             is_as_desired = (record["power"] == "running") == (vm.desired == "on") or record["reason"] == "shutdown"
+            if self._cluster.engine.rows("SELECT 1 FROM vm_pause WHERE vm = ?", vm.id):
+                is_as_desired = (record["power"], record["reason"], vm.state) == ("paused", "user", "paused")
             if not is_as_desired or (vm.state == "running") != (record["power"] == "running"):
                 yield f"domains: {vm.name} is {record['power']}, shown as {vm.state}, and should be {vm.desired}"
             disks = [self._host.path(disk.path) for disk in vm.disks]
@@ -231,6 +248,8 @@ class _NodeAudit:
         for row in self._cluster.engine.rows(_RETAINED_MEMORY, self._node.id):
             if any(snapshot in row["path"] for snapshot in self._section("saved_guests")):
                 used[self._pool_of(self._host.path(row["path"]))] += row["size_bytes"]
+        for row in self._cluster.engine.rows("SELECT * FROM vm_hibernation WHERE node = ?", self._node.id):
+            used[self._pool_of(self._host.path(row["path"]))] += row["size_bytes"]
         for pool in self._cluster.list("ListPools"):
             booked[self._host.path(pool.path)] += sum(n.booked_bytes for n in pool.nodes if n.node == self._node.name)
         for path, size in booked.items():

@@ -1,4 +1,4 @@
-// The buttons that start, shut down and reboot a VM.
+// The buttons that start, shut down, reboot, pause and hibernate a VM.
 import { icon } from "../../components/dom.js";
 import { formDialog } from "../../components/form.js";
 import { button, moreMenu } from "../../components/parts.js";
@@ -13,6 +13,10 @@ const REQUESTS = {
   reboot: ["reboot", {}],
   "power-off": ["stop", { force: true }],
   reset: ["reboot", { force: true }],
+  pause: ["pause", {}],
+  resume: ["start", {}], // a start also wakes a guest that has suspended itself
+  hibernate: ["hibernate", {}],
+  discard: ["hibernate", { discard_memory: true }],
 };
 
 /** Send the power action `name` of REQUESTS. Throws Problem. */
@@ -25,7 +29,7 @@ export function setPower(vm, name) {
 const ask = (vm, name) =>
   formDialog({
     title: t(`power.${name}.title`, vm),
-    [REQUESTS[name][1].force ? "loses" : "text"]: t(`power.${name}.say`),
+    [REQUESTS[name][1].force || name === "discard" ? "loses" : "text"]: t(`power.${name}.say`),
     submit: t(`power.${name}`),
     action: () => setPower(vm, name),
   });
@@ -35,13 +39,26 @@ export function powerButtons(vm) {
   if (!mayChange(vm)) return [];
   const asking = (name, iconName) => button([icon(iconName), `${t(`power.${name}`)}…`], () => ask(vm, name));
   const forced = (name) => ({ text: `${t(`power.${name}`)}…`, danger: true, action: () => ask(vm, name) });
-  const start = () => setPower(vm, "start").catch(showProblem);
+  const gentle = (name) => ({ text: `${t(`power.${name}`)}…`, action: () => ask(vm, name) });
+  const begin = vm.state === "paused" ? "resume" : "start";
+  const start = () => setPower(vm, begin).catch(showProblem);
+  const canStart = ["stopped", "paused", "hibernated", "failed"].includes(vm.state) && !vm.operation;
   const isRunning = vm.state === "running";
   const isOn = ["running", "starting", "stopping", "paused", "failed"].includes(vm.state);
   return [
-    ["stopped", "paused", "failed"].includes(vm.state) && !vm.operation && button([icon("start"), t("power.start")], start, "primary"),
+    canStart && button([icon("start"), t(`power.${begin}`)], start, "primary"),
     isRunning && asking("reboot", "reboot"),
     isRunning && asking("shut-down", "power"),
-    moreMenu(vm.name, [isRunning && forced("reset"), isOn && forced("power-off")], ""),
+    moreMenu(
+      vm.name,
+      [
+        isRunning && gentle("pause"),
+        (isRunning || vm.state === "paused") && gentle("hibernate"),
+        vm.state === "hibernated" && forced("discard"),
+        isRunning && forced("reset"),
+        isOn && forced("power-off"),
+      ],
+      "",
+    ),
   ];
 }

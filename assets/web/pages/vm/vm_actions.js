@@ -20,10 +20,12 @@ export async function sendAction(vm, verb, body, text, method = "POST") {
   reloadSoon("vms");
   showWarnings(answer);
   if (answer.waits_for) toast(t("said.waits", { name: vm.name, node: answer.waits_for }), "attn");
-  else operationToast(answer.operation, t(text, { name: vm.name }));
+  else if (answer.operation) operationToast(answer.operation, t(text, { name: vm.name }));
+  else toast(t(text, { name: vm.name }));
 }
 
-async function runAction(vm, verb, body, doneText) {
+/** The same, but a Problem is shown. */
+export async function runAction(vm, verb, body, doneText) {
   try {
     await sendAction(vm, verb, body, doneText);
   } catch (problem) {
@@ -38,7 +40,7 @@ export const path = (vm, verb) => `/v1/vms/${encodeURIComponent(vm.id)}${verb ? 
  * `requestBody(form)`: the body of the request; `flags(form)`: the same as options of the command line; `fields`:
  * further content of the dialog; `text`: its text, if that is not the usual one.
  */
-function confirmAction(vm, key, action, { fields = null, text, verb, flags = () => "", requestBody = () => ({}) }) {
+export function confirmAction(vm, key, action, { fields = null, text, verb, flags = () => "", requestBody = () => ({}) }) {
   confirm({
     equivalent: (form) => ({
       line: `girginosvm vm ${verb} ${vm.ours === false ? vm.id : vm.name}${flags(form)}`,

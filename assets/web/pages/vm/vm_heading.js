@@ -17,6 +17,7 @@ import { showFailure } from "./vm_dialog.js";
 import { createImage } from "./vm_exports.js";
 import { addSshKeys, editUserData, rebuildVm, setPassword } from "./vm_guest.js";
 import { backToList, listAddress, tabAddress } from "./vm_navigation.js";
+import { isResting, pauseItems, resume } from "./vm_pause.js";
 
 // These dialogs are not part of the first view.
 const settings = lazyModule("pages/vm/vm_settings.js");
@@ -36,6 +37,7 @@ export const headingFingerprint = (vm) =>
     isStale(vm),
     canRecover(vm),
     vm.state,
+    isResting(vm),
     vm.pending,
     vm.start_wait,
     vm.waits_for_storage,
@@ -136,8 +138,9 @@ function actionButtons(vm) {
         ]
       : isOn
         ? [
+            isResting(vm) && actionButton(t("vm-resume"), "", () => resume(vm), { primary: "primary" }),
             actionButton(t("stop"), t("stop.say", { name: vm.name }), () => power.shutDown(vm)),
-            actionButton(t("reboot"), t("reboot.say", { name: vm.name }), () => power.reboot(vm)),
+            !isResting(vm) && actionButton(t("reboot"), t("reboot.say", { name: vm.name }), () => power.reboot(vm)),
           ]
         : [
             actionButton(t("start"), t("start.say", { name: vm.name }), () => power.start(vm), {
@@ -169,7 +172,7 @@ function menuItems(vm, isOn) {
   const item = (key, iconName, permission, run, danger = false) =>
     isAllowed(permission) && { text: t(key), icon: iconName, action: () => run(vm), danger };
   const isRunning = vm.state === "running";
-  const canMove = isRunning || vm.state === "stopped" || handoverNode(vm);
+  const canMove = isRunning || isResting(vm) || ["stopped", "hibernated"].includes(vm.state) || handoverNode(vm);
   const hasPower = isOn || vm.desired === "on";
   const groups = [
     [
@@ -180,6 +183,7 @@ function menuItems(vm, isOn) {
       !vm.adopted && item("tab.exports", "down", "vm.export", () => go(tabAddress(vm.id, "exports"))),
     ],
     [
+      ...pauseItems(vm, item),
       hasPower && item("off", "power", "vm.power", power.powerOff),
       hasPower && item("reset", "reboot", "vm.power", power.reset),
       (vm.customer || vm.suspended) && item(vm.suspended ? "unsuspend" : "suspend", "key", "vm.suspend", changeSuspension),

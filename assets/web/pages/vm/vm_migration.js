@@ -169,7 +169,7 @@ export async function chooseTarget(vm) {
   confirm({
     title: t("migrate.title", { name: vm.name }),
     body: [
-      h("p", {}, t(vm.state === "stopped" ? "migrate.say.stopped" : "migrate.say", { name: vm.name })),
+      h("p", {}, t(["stopped", "hibernated"].includes(vm.state) ? "migrate.say.stopped" : "migrate.say", { name: vm.name })),
       noCopy,
       targets.elements,
       h("div", { class: "migration-options" }, fields),

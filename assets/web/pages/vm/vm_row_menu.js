@@ -8,6 +8,7 @@ import { rowsOf } from "../../store.js";
 import { backUp } from "../backup/vm_backup_actions.js";
 import * as actions from "./vm_actions.js";
 import { vmAddress } from "./vm_navigation.js";
+import { isResting, pauseItems, resume } from "./vm_pause.js";
 import { changeSettings } from "./vm_settings.js";
 
 // After this time the menu opens with what the list knows.
@@ -36,13 +37,16 @@ function groupsOf(vm, item) {
   const powerOff = (isOn || vm.desired === "on") && item("off", "power", "vm.power", actions.powerOff);
   if (actions.migrationOf(vm))
     return [[openConsole], [item("migrate-cancel", "x", "vm.migrate", actions.cancelMigration), powerOff]];
-  const canMove = (["running", "stopped"].includes(vm.state) || handoverNode(vm)) && rowsOf("nodes").size > 1;
+  const isSettled = ["running", "stopped", "hibernated"].includes(vm.state) || isResting(vm) || handoverNode(vm);
+  const canMove = isSettled && rowsOf("nodes").size > 1;
   return [
     [openConsole, item("vm-set", "settings", "vm.change", changeSettings)],
     [
       !isOn && actions.canStart(vm) && item("start", "start", "vm.power", actions.start),
+      isResting(vm) && item("vm-resume", "start", "vm.power", resume),
       isOn && item("stop", "power", "vm.power", actions.shutDown),
       isOn && item("reboot", "reboot", "vm.power", actions.reboot),
+      ...pauseItems(vm, item),
       powerOff,
     ],
     vm.adopted

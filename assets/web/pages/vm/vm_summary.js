@@ -19,6 +19,7 @@ import { migrationOf } from "./vm_actions.js";
 import { accessSection, sshLine } from "./vm_addresses.js";
 import { loadSection } from "./vm_load.js";
 import { protectionSection } from "./vm_protection.js";
+import { isResting } from "./vm_pause.js";
 
 const SHOWN_OPERATIONS = 6;
 
@@ -50,6 +51,7 @@ function stateTexts(vm) {
     const { request, vms, until } = vm.start_wait;
     return [t(`waits.${request}`, { vms: vms.join(", ") }), t("waits.until", { time: timeOfDay(Date.parse(until)) })];
   }
+  if (isResting(vm) || vm.state === "hibernated") return [t(`verdict.${vm.state}`), t(`verdict.${vm.state}.say`)];
   const reason = vm.state_reason && t("need.reason", { reason: stateReason(vm) });
   const values = { node: vm.node, state: statusText(vm.state) };
   if (vm.ours === false) return [t("verdict.foreign", values), reason];

@@ -52,6 +52,8 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "RebuildVm": Open("image purge confirm ssh_keys password"),
     "StopVm": Open("graceful force after_s"),
     "RebootVm": Open("force"),
+    **dict.fromkeys(("PauseVm", "ResumeVm"), Open()),
+    "HibernateVm": Open("discard_memory"),
     "DestroyVm": Open("purge force purge_after"),
     "StartVms": Open("vms"),
     "StopVms": Open("vms graceful force after_s"),

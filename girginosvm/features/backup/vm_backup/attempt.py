@@ -25,6 +25,7 @@ from girginosvm.features.backup.vm_backup.scratch import scratch_pool, watch_scr
 from girginosvm.features.backup.vm_backup.vm_spec import load_spec
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.vm.pause.records import is_hibernated
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.vm.records import excluded_disks
@@ -50,6 +51,8 @@ class _Source(NamedTuple):
     previous: StoredBackup | None
     was_frozen: bool
     keeps_changes: bool
+    is_hibernated: bool
+    is_paused: bool
 
 
 async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup, str]:
@@ -92,13 +95,13 @@ async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup,
         key=key.id,
         snapshot=written.snapshot,
         taken_at_ms=run.started_at_ms,
-        consistency=export.consistency,
+        consistency=_consistency(source, export),
         spec=source.spec,
         read_bytes=written.read_bytes,
         sent_bytes=written.sent_bytes,
         frozen_ms=export.frozen_ms,
     )
-    has_lost_agent = export.consistency == "crash" and source.was_frozen
+    has_lost_agent = export.consistency == "crash" and source.was_frozen and not source.is_paused
     return backup, (export.freeze_problem or (_NO_AGENT if has_lost_agent else ""))[:_MAX_REASON]
 
 
@@ -140,6 +143,8 @@ def _load_source(reader: Reader, context: NodeContext, run: BackupRun, repositor
         previous=next((backup for backup in newest if not backup.damage and not backup.deleter), None),
         was_frozen=reader.value(_LAST_CONSISTENCY, (run.vm,)) == "frozen",
         keeps_changes=_keeps_changes(reader),
+        is_hibernated=is_hibernated(reader, run.vm),
+        is_paused=desired.is_paused,
     )
 
 
@@ -183,13 +188,18 @@ def _with_real_sizes(spec: VmSpec, export: Export) -> VmSpec:
     return replace(spec, disks=tuple(replace(disk, size_bytes=exported.size_bytes) for disk, exported in pairs))
 
 
+def _consistency(source: _Source, export: Export) -> str:
+    """Return the consistency of a backup. The guest of a hibernated VM has not closed its files."""
+    return "crash" if source.is_hibernated else export.consistency
+
+
 def _manifest(context: NodeContext, run: BackupRun, source: _Source, export: Export) -> bytes:
     manifest = Manifest(
         backup=run.id,
         cluster=context.cluster,
         release=__version__,
         taken_at_ms=run.started_at_ms,
-        consistency=export.consistency,
+        consistency=_consistency(source, export),
         vm=replace(source.spec, policy=run.policy),
         user_data=context.decrypt(source.user_data),
     )

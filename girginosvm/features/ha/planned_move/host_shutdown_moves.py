@@ -14,7 +14,8 @@ from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.handover import can_hand_over
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
-from girginosvm.features.vm.vm.records import Vm, find_observed
+from girginosvm.features.vm.pause.records import runs_or_rests
+from girginosvm.features.vm.vm.records import Vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -86,8 +87,7 @@ def load_remaining(reader: Reader, node: str) -> Remaining:
             off.append(row.id)
             continue
         not_off_yet.append(row.id)
-        found = find_observed(reader, row.id)
-        if found is not None and found.state == "running" and has_target(reader, row, uses_reserve=True):
+        if runs_or_rests(reader, row.id) and has_target(reader, row, uses_reserve=True):
             live.append(row.id)
     busy = frozenset(reader.column("SELECT DISTINCT vm FROM vm_leftover ORDER BY vm"))
     return Remaining(count_moving(reader, node), tuple(live), tuple(off), tuple(not_off_yet), busy)

@@ -8,6 +8,7 @@ from girginosvm.features.ha.failover.facts import load_vm
 from girginosvm.features.ha.planned_move import lost_devices_legacy
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.protection.service import ALL_NODES, NODES, PROTECTIONS, REPORTS
+from girginosvm.features.vm.pause.records import RUNS_OR_RESTS
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -23,7 +24,7 @@ _LOSSES: Final = f"""SELECT * FROM (
   FROM {ALL_NODES} own JOIN vm ON vm.id = own.vm AND vm.node = own.node JOIN vm_found f ON f.vm = vm.id
   JOIN {REPORTS} c ON c.vm = vm.id AND c.node = vm.node LEFT JOIN ha_vm h ON h.vm = vm.id
   JOIN {NODES} other ON other.vm = vm.id AND other.node <> vm.node
-  WHERE own.node = ?1 AND ?2 IN ('', vm.id) AND f.state = 'running'
+  WHERE own.node = ?1 AND ?2 IN ('', vm.id) AND {RUNS_OR_RESTS}
     AND {_LOST_BRIDGE.format(node="other.node")} IS NULL
 ) WHERE has_lost_disk OR bridge <> '' ORDER BY priority DESC, id"""
 

@@ -11,6 +11,7 @@ from girginosvm.features.tenants.availability import gaps, present, reasons
 from girginosvm.features.tenants.availability.reasons import VmFacts
 from girginosvm.features.tenants.availability.records import DELETING, NEW, UP, Interval
 from girginosvm.features.tenants.usage.intervals import OPEN_MS, RETENTION_MS
+from girginosvm.features.vm.pause.records import find_hibernation, find_pause
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -62,7 +63,10 @@ def _stop_reason_for_new_owner(tx: Tx, old: Interval | None) -> str:
 
 
 def _stop_reason(tx: Tx, vm: VmFacts, old: Interval | None) -> str:
-    """Return on whose behalf a VM is switched off; empty if it is on, or if nobody has asked for that."""
+    """Return on whose behalf a VM is switched off or paused; empty if no user has asked for that."""
+    rest = find_pause(tx, vm.vm) if vm.power == "on" else find_hibernation(tx, vm.vm)
+    if rest and not vm.is_suspended and vm.state != "running":  # this counts as a stop by the same user
+        return "stopped-by-operator" if rest.by_operator and vm.customer else "stopped"
     if vm.power == "on":
         return ""
     earlier = old.stop_reason if old and old.customer == vm.customer else _stop_reason_for_new_owner(tx, old)

@@ -64,6 +64,8 @@ def present_reason(vm: VmFacts, before: str, stop_reason: str, *, level: int) ->
         return "not-responding"
     if vm.state == "unknown":
         return "unreadable"
+    if vm.state == "paused" and vm.power == "on" and stop_reason:  # a user has paused it
+        return "paused-by-operator" if stop_reason == "stopped-by-operator" else stop_reason
     if vm.state == "paused":
         return _after_fault(vm) if level >= 5 and not is_harmless(vm.detail) else _while_paused(vm, before, level)
     return _while_off(vm, before, stop_reason) if vm.power == "off" else _without_guest(vm, before)

@@ -43,6 +43,7 @@ from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.order.service import extras_of
+from girginosvm.features.vm.pause.commands import HibernateVm, PauseVm, ResumeVm
 from girginosvm.features.vm.repair.access import AddSshKeys, SetGuestPassword
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
@@ -270,6 +271,9 @@ RULES: Final[dict[type[Command], _Rule]] = {
     StartVm: _Rule("vm"),
     StopVm: _Rule("vm force"),
     RebootVm: _Rule("vm force"),
+    PauseVm: _Rule("vm"),
+    ResumeVm: _Rule("vm"),
+    HibernateVm: _Rule("vm discard_memory"),
     RebuildVm: _Rule("vm image purge confirm ssh_keys", _check_rebuild, later_fields="password"),
     SetGuestPassword: _Rule("vm password user"),
     AddSshKeys: _Rule("vm keys user"),

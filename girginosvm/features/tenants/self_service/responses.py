@@ -9,7 +9,9 @@ from girginosvm.core.host.network_types import Verdict
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.network.firewall.rules import FirewallRule
 
-VmState = Literal["building", "starting", "running", "stopping", "stopped", "paused", "failed", "deleting", "unknown"]
+VmState = Literal[
+    "building", "starting", "running", "stopping", "stopped", "paused", "hibernated", "failed", "deleting", "unknown"
+]
 ActorKind = Literal["tenant", "provider", "system"]
 
 

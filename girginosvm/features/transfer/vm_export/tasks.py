@@ -9,6 +9,7 @@ from girginosvm.features.storage.image import local_images
 from girginosvm.features.storage.image.records import find_image
 from girginosvm.features.storage.image.service import IMAGE_TASK, set_platform
 from girginosvm.features.transfer.vm_export.records import ExportType
+from girginosvm.features.vm.pause.records import shown_consistency
 from girginosvm.features.vm.vm.options import get_options, platform_of
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.tasks import Task, TaskResult
@@ -66,7 +67,7 @@ class ExportTask(Task, frozen=True, kw_only=True):
             type=self.type,
             file=self.file,
             size_bytes=result["size_bytes"],
-            consistency=result["consistency"],
+            consistency=shown_consistency(tx, vm.id, str(result["consistency"])),
             created_at_ms=tx.log_time_ms,
             expires_at_ms=tx.log_time_ms + _KEPT_MS,
         )

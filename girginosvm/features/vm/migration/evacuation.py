@@ -22,6 +22,7 @@ from girginosvm.features.vm.migration.planning.companions import companions_of, 
 from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
 from girginosvm.features.vm.migration.planning.way_back import must_stay, require_rules_kept
 from girginosvm.features.vm.migration.start import start_migration
+from girginosvm.features.vm.pause.records import RUNS_OR_RESTS, is_hibernated
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
@@ -33,7 +34,7 @@ _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE {{condition}} AND {{state}} AND vm.doomed = '' AND vm.adopted = 0
   AND NOT {activity.has_work("vm.id", activity.MIGRATION)}
   ORDER BY vm.memory_bytes, vm.id"""
-_RUNNING: Final = "vm.power = 'on' AND f.state = 'running' AND f.generation = vm.generation"
+_RUNNING: Final = f"vm.power = 'on' AND {RUNS_OR_RESTS} AND f.generation = vm.generation"
 _OFF: Final = "f.state IN ('stopped', 'crashed')"
 
 
@@ -182,4 +183,4 @@ def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:
     off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF), params)
     running = reader.load(Vm, _MOVABLE.format(condition=condition, state=_RUNNING), params)
     off = [row for row in off if can_hand_over(reader, row) or moves_offline(reader, row)]
-    return without_companions(reader, [*running, *off])
+    return without_companions(reader, [*running, *(row for row in off if not is_hibernated(reader, row.id))])

@@ -31,6 +31,7 @@ from girginosvm.features.vm.migration.planning.companions import PlannedMoves, c
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.migration.planning.target_choice import group_members, migration_request
 from girginosvm.features.vm.migration.planning.way_back import rule_obstacle
+from girginosvm.features.vm.pause.records import is_hibernated, runs_or_rests
 from girginosvm.features.vm.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.vm.responses import PlacementReason
 from girginosvm.state.reader import Reader
@@ -287,6 +288,11 @@ class _Planner:
 
     def power_obstacle(self, row: _ListedVm) -> _Reason | None:
         """Return why a VM cannot move in its present state."""
+        if row.power == "on" and not row.deletion and runs_or_rests(self._reader, row.id):
+            return None
+        if is_hibernated(self._reader, row.id) and not row.deletion:
+            text = phrase("it is hibernated; it moves when you start it, or discard its memory")
+            return _caused_by("vm-off", text, code="vm-off")
         moves_off = row.found_state in _OFF and not row.deletion and can_hand_over(self._reader, row)
         reason = None if moves_off or self.moves_offline(row) else _power_obstacle(row)
         if reason and reason.code != "vm-stopping" and (text := _explain_state(row)):

@@ -104,7 +104,7 @@ class Arrival:
         fences.hurry(self._context)
         with contextlib.suppress(Problem):
             access = disk_access(self._context, vm.id, vm.disks)
-            if await access.may_write():
+            if not vm.is_paused and await access.may_write():
                 await access.confirm_resume()
                 await wait_for_opening(self._context, vm.id)
                 await host.domains.start(vm.id, generation=self.row.generation, may_boot=False)

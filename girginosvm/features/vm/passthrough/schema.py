@@ -7,6 +7,7 @@
 from typing import Final
 
 from girginosvm.core.registry import SchemaChange
+from girginosvm.features.vm.pause.schema import watch_rows
 
 _TABLES: Final = """
 CREATE TABLE host_device (
@@ -81,4 +82,5 @@ CHANGES: Final = (
     ),
     SchemaChange(2, _USAGE_TRIGGERS, level=5),
     SchemaChange(3, _OFFER_TRIGGER, level=5),
+    SchemaChange(4, watch_rows("vm_device"), level=5),
 )

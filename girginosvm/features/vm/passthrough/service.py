@@ -121,13 +121,13 @@ def refuse_live_migration(db: Database, vm: Vm) -> None:
         raise Conflict("host-device-attached", detail, hint=hint)
 
 
-def refuse_saved_memory(db: Database, vm: Vm) -> None:
+def refuse_saved_memory(db: Database, vm: Vm, hint: Message) -> None:
     """Raise Conflict ``snapshot-unsupported`` if a VM has a device, whose state QEMU cannot save."""
     if names := mappings_of(db, vm.id):
         detail = phrase(
             "cannot save the memory of VM {name}: it has the host device {mapping}", name=vm.name, mapping=names[0]
         )
-        raise Conflict("snapshot-unsupported", detail, hint=phrase("leave out --memory"))
+        raise Conflict("snapshot-unsupported", detail, hint=hint)
 
 
 def failover_obstacles(db: Database, vm: str) -> tuple[Message, ...]:

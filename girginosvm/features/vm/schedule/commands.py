@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.pause.records import find_pause
 from girginosvm.features.vm.schedule import legacy, service
 from girginosvm.features.vm.schedule.attached_actions import ATTACHED, Depth
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
@@ -206,6 +207,8 @@ def _start(tx: Tx, schedule: StoredSchedule, vm: Vm) -> str:
             tx.check_changes(CreateSnapshot(vm=vm.id))  # a quota applies as if a user had asked
         return operation
     if vm.deletion or (tasks.kept_power(tx, vm) == "on") == (schedule.action == "start"):
+        return ""
+    if schedule.action == "reboot" and find_pause(tx, vm.id):  # the reboot would end the pause
         return ""
     commands: dict[str, type[StartVm | StopVm | RebootVm]] = {"start": StartVm, "stop": StopVm, "reboot": RebootVm}
     with tx.as_version(2):

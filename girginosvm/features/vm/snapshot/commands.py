@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.processors import host_processor
@@ -25,6 +25,7 @@ from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.vm.passthrough.records import mappings_of
 from girginosvm.features.vm.passthrough.service import refuse_saved_memory
+from girginosvm.features.vm.pause.records import shown_consistency
 from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.snapshot import instances, legacy, parts, service, standby, systems, volumes
 from girginosvm.features.vm.snapshot.changed_disks import later_disks
@@ -57,7 +58,7 @@ def _require_suitable_disks(tx: Tx, vm: Vm) -> None:
         raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm migrate {vm.name} --pool POOL")
 
 
-def _pool_for_memory(tx: Tx, vm: Vm) -> Pool:
+def _pool_for_memory(tx: Tx, vm: Vm, instead: Message) -> Pool:
     """Return the first directory pool of a VM's disks, or else the oldest one. libvirt saves memory only to a file."""
     for pool in (
         *(disk.pool for disk in disks_of(tx, vm.id)),
@@ -66,7 +67,18 @@ def _pool_for_memory(tx: Tx, vm: Vm) -> Pool:
         if (found := storage.get_pool(tx, pool)).kind.holds_files:
             return found
     detail = phrase("cannot save the memory of VM {vm}: no storage pool is a directory", vm=vm.name)
-    raise Conflict("snapshot-unsupported", detail, hint=phrase("leave out --memory"))
+    raise Conflict("snapshot-unsupported", detail, hint=instead)
+
+
+def plan_saved_memory(tx: Tx, vm: Vm, *, instead: Message) -> Pool:
+    """Check that the memory of a VM can be saved, and return the pool for it. ``instead`` is the hint of a refusal."""
+    refuse_saved_memory(tx, vm, instead)
+    if not tasks.has_guest(tx, vm.id):
+        raise Conflict("vm-off", phrase("VM {vm} has no memory to save: it is off", vm=vm.name), hint=instead)
+    if tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm.id,)):
+        detail = phrase("cannot save the memory of VM {vm}: it has changes that need a restart", vm=vm.name)
+        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
+    return _pool_for_memory(tx, vm, instead)
 
 
 def _hardware(tx: Tx, vm: Vm) -> str:
@@ -193,7 +205,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             id=self.id,
             name=self.name,
             note=self.note,
-            consistency=str(result["consistency"]),
+            consistency=shown_consistency(tx, vm.id, str(result["consistency"])),
             memory_path="" if volumes.has_memory_as_volume(tx, vm.id) else self.memory_path,
             hardware=_hardware(tx, vm),
             schedule=self.schedule,
@@ -241,16 +253,8 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
                 "VM {vm} has {max_snapshots} snapshots, which is the limit", vm=vm.name, max_snapshots=MAX_SNAPSHOTS
             ),
         )
-    if memory:
-        refuse_saved_memory(tx, vm)
-    if memory and not tasks.has_guest(tx, vm.id):
-        raise Conflict(
-            "vm-off", phrase("VM {vm} has no memory to save: it is off", vm=vm.name), hint=phrase("leave out --memory")
-        )
-    if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm.id,)):
-        detail = phrase("cannot save the memory of VM {vm}: it has changes that need a restart", vm=vm.name)
-        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
-    pool = _pool_for_memory(tx, vm) if memory else storage.get_pool(tx, disks[0].pool)
+    instead = phrase("leave out --memory")
+    pool = plan_saved_memory(tx, vm, instead=instead) if memory else storage.get_pool(tx, disks[0].pool)
     available_bytes = require_space(tx, vm.node, pool.id, vm.memory_bytes if memory else 0)
     if pool.id != disks[0].pool:
         available_bytes = require_space(tx, vm.node, disks[0].pool, 0)

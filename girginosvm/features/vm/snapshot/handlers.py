@@ -83,7 +83,7 @@ async def _create(work: TaskContext, spec: SnapshotSpec, *, asks_standby: bool) 
 
 
 @contextlib.contextmanager
-def _explaining_full_pool(work: TaskContext, consequence: Message | str) -> Iterator[None]:
+def explaining_full_pool(work: TaskContext, consequence: Message | str) -> Iterator[None]:
     """Turn an error about a full file system into HostError ``disk-full``.
 
     QEMU, libvirt and qemu-img report a full file system only in the texts of their errors.
@@ -150,7 +150,7 @@ async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskRe
     asks_standby = await work.node.read(lambda reader: _has_room_on_standby(reader, work, used))
     if task.memory_path:
         await work.show(message("step.saving-memory"))
-    with _explaining_full_pool(work, phrase("no snapshot was created")):
+    with explaining_full_pool(work, phrase("no snapshot was created")):
         result = await _create(work, _spec(work, task.id, task.memory_path), asks_standby=asks_standby)
     return {**result, "allocated_bytes": sum(used[number] for number in inside), **shares}
 
@@ -176,7 +176,7 @@ async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
     if any(task.memory_paths.values()):  # a running guest has its disks open, also if their pool is not mounted
         await work.node.host.volumes.observe(work.vm.disks[0].pool)
     for snapshot, memory_path in task.memory_paths.items():
-        with _explaining_full_pool(work, phrase("deleting a snapshot needs a little free space too")):
+        with explaining_full_pool(work, phrase("deleting a snapshot needs a little free space too")):
             await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))
 
 
@@ -194,7 +194,7 @@ async def _load_clone(work: TaskContext, task: CopyDisksTask) -> DesiredVm:
 async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
     snapshots, spec = work.node.host.snapshots, await _spec_to_read(work, task.snapshot)
     clone, step = await _load_clone(work, task), message("step.copying-disks")
-    with _explaining_full_pool(work, phrase("no clone was created")):
+    with explaining_full_pool(work, phrase("no clone was created")):
         if task.is_temporary:
             await _create(work, _spec(work, task.snapshot), asks_standby=False)
             spec = replace(spec, volumes=_sources(work, await _load_copies(work, task.snapshot)))

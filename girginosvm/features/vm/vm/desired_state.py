@@ -123,7 +123,10 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     task: StoredTask | None = None
     turn: Turn | None = None  # for whom it waits, if it has a part in a start order
     is_stopped_during_task: bool = False  # a user has requested that since the task began
-    memory_files: tuple[str, ...] = ()  # the files with the saved memory of its snapshots
+    memory_files: tuple[str, ...] = ()  # the files with the saved memory of its snapshots and of its hibernation
+    saved_memory: str = ""  # the file from which its next start continues, if it is hibernated
+    is_paused: bool = False  # a user wants its guest paused
+    moved_generation: int = 0  # the generation with which its last migration in that pause has ended
     requested_ms: int = 0  # log time of the request for this generation; 0: it does not expire
     # The fields below hold the node's last report, which it needs because it reports differences only.
     reported_state: str = ""

@@ -24,6 +24,8 @@ PUBLIC_STATE: Final = f"""CASE
   WHEN vm.power = 'on' AND found.state = 'stopped' AND
     NOT (found.reason = 'shutdown' AND found.generation = vm.generation) THEN 'starting'
   WHEN vm.power = 'off' AND found.state = 'running' THEN 'stopping'
+  WHEN vm.power = 'off' AND found.state = 'stopped' AND
+    EXISTS (SELECT 1 FROM vm_hibernation h WHERE h.vm = vm.id AND h.generation > 0) THEN 'hibernated'
   WHEN vm.power = 'off' AND found.state = 'crashed' THEN 'stopped'
   ELSE found.state END"""
 # The columns that come from the rows of a VM in ``vm``, ``vm_found`` and ``node``.

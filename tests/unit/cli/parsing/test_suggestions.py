@@ -78,16 +78,6 @@ def test_command_of_another_tool_gets_suggestion(words: str, suggestion: str) ->
     assert suggestions.suggest_command(NAMES, words.split()) == suggestion
 
 
-def test_what_is_not_possible_yet_is_said() -> None:
-    error = suggestions.not_possible(NAMES, ["vm", "pause", "web01"], "girginosvm")
-    assert error is not None
-    assert (error.detail, error.hint) == ("not possible yet: pausing a VM", "shut it down: girginosvm vm stop VM")
-
-
-def test_no_existing_command_is_said_to_be_impossible() -> None:
-    assert [name for name in NAMES if suggestions.not_possible(NAMES, name.split(), "girginosvm")] == []
-
-
 def test_every_command_alias_leads_to_existing_command() -> None:
     assert set(suggestions._COMMAND_ALIASES.values()) <= set(NAMES)
 

@@ -15,6 +15,7 @@ from girginosvm.features.tenants.self_service.pages import PageQuery
 from girginosvm.features.tenants.self_service.responses import Traffic, VmDetail, Vms
 from girginosvm.features.tenants.self_service.routes.common import OwnVm, vm_change
 from girginosvm.features.tenants.self_service.vm_answers import ADDRESSES, describe_vms
+from girginosvm.features.vm.pause.commands import HibernateVm, PauseVm, ResumeVm
 from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -49,7 +50,7 @@ class ShowOwnVm(TenantAgentRequest, frozen=True, kw_only=True):
 
 @vm_change("POST /v1/vms/{vm}/start", "Start a VM")
 class StartOwnVm(TenantCommand, frozen=True, kw_only=True):
-    """A paused VM is resumed."""
+    """A paused or hibernated VM continues."""
 
     vm: OwnVm
 
@@ -77,6 +78,39 @@ class RebootOwnVm(TenantCommand, frozen=True, kw_only=True):
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
         return RebootVm(vm=self.vm, force=self.force)
+
+
+@vm_change("POST /v1/vms/{vm}/pause", "Pause a VM")
+class PauseOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """The guest's processors stop. The VM keeps its memory, and is billed as a running VM."""
+
+    vm: OwnVm
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        return PauseVm(vm=self.vm)
+
+
+@vm_change("POST /v1/vms/{vm}/resume", "Let a paused VM continue")
+class ResumeOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """Ends only a pause that a user has requested."""
+
+    vm: OwnVm
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        return ResumeVm(vm=self.vm)
+
+
+@vm_change("POST /v1/vms/{vm}/hibernate", "Save the memory of a VM and stop it")
+class HibernateOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """The next start continues. Until then, the disks and the hardware of the VM cannot change."""
+
+    vm: OwnVm
+    discard_memory: Annotated[bool, field("Delete the saved memory of a hibernated VM. Its next start is a boot.")] = (
+        False
+    )
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        return HibernateVm(vm=self.vm, discard_memory=self.discard_memory)
 
 
 @tenant_action("GET /v1/vms/{vm}/console", role=TenantRole.MEMBER, summary="Open a console", status=101)
@@ -111,6 +145,9 @@ ACTIONS: Final = (
     StartOwnVm,
     StopOwnVm,
     RebootOwnVm,
+    PauseOwnVm,
+    ResumeOwnVm,
+    HibernateOwnVm,
     OpenOwnConsole,
     ShowOwnLoad,
     ShowOwnTraffic,

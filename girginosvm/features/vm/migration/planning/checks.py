@@ -13,6 +13,7 @@ from girginosvm.features.vm.migration.handover import (
     can_hand_over,
     is_protected_without_copy,
 )
+from girginosvm.features.vm.pause.records import hibernated_error, is_hibernated, runs_or_rests
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm.capacity import require_pools_for_standby
 from girginosvm.features.vm.vm.records import Vm, disks_of, find_observed
@@ -133,8 +134,9 @@ def require_no_leftover(db: Reader | Tx, row: Vm, *node_ids: str) -> None:
 
 
 def require_running(tx: Tx, row: Vm) -> None:
-    found = find_observed(tx, row.id)
-    if row.power != "on" or found is None or found.state != "running":
+    if is_hibernated(tx, row.id):
+        raise hibernated_error(row.name)
+    if row.power != "on" or not runs_or_rests(tx, row.id):
         raise Conflict(
             "vm-off",
             phrase("cannot migrate VM {name}: it is not running", name=row.name),

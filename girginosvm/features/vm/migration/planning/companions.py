@@ -18,8 +18,9 @@ from girginosvm.features.shared import activity
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.planning.space import space_needed
+from girginosvm.features.vm.pause.records import runs_or_rests
 from girginosvm.features.vm.placement_rule.loading import book_for
-from girginosvm.features.vm.vm.records import Vm, find_observed
+from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -123,8 +124,7 @@ def with_companions(
 def _require_able_to_leave(db: Reader | Tx, row: Vm, node: str) -> None:
     if row.node != node:
         raise Unavailable("vm-busy", phrase("VM {name} or its disks are being moved", name=row.name), retry_after_s=5)
-    found = find_observed(db, row.id)
-    if not ((found and found.state == "running") or can_hand_over(db, row) or moves_offline(db, row)):
+    if not (runs_or_rests(db, row.id) or can_hand_over(db, row) or moves_offline(db, row)):
         raise Conflict("vm-off", phrase("cannot migrate VM {name}: it is not running", name=row.name))
 
 

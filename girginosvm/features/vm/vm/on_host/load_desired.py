@@ -190,6 +190,12 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
                 extras[row["vm"]]["iso_waiting_for"] = message("step.image-mirror", image=name)
     for vm, rows in _group_by_vm([row for row in rows_of("snapshot") if row["memory_path"]]).items():
         extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
+    for row in rows_of("vm_hibernation"):
+        extra, path = extras[row["vm"]], context.host_path(row["path"])
+        extra["memory_files"] = (*extra.get("memory_files", ()), path)
+        extra["saved_memory"] = path if row["generation"] else ""
+    for row in rows_of("vm_pause"):
+        extras[row["vm"]] |= {"is_paused": True, "moved_generation": row["moved_generation"]}
     for vm, tuning in tunings_on(reader, context.node, value if condition == _ONE_VM else "").items():
         extras[vm]["tuning"] = tuning
     for vm in _group_by_vm(rows_of("vm_device")):

@@ -23,6 +23,7 @@ class LocalState(msgspec.Struct, gc=False):
     planned_generation: int = 0  # the generation of the current steps
     cancellable_step: plans.Step | None = None  # the current step, if it can be cancelled
     done_generation: int = 0  # the newest generation that was observed as done, reported or not
+    paused_generation: int = 0  # the generation in which the guest was last paused on request
     was_running: bool = False  # this process has seen the guest running
     resumed_ms: int = 0  # when it was resumed after a full disk had paused it
     crashed_generation: int = 0  # the generation in which a crashed guest was last ended

@@ -99,6 +99,10 @@ class Start(msgspec.Struct, frozen=True):
     is_warm: bool = False
 
 
+class Pause(msgspec.Struct, frozen=True):
+    """Pause the guest, because a user wants that."""
+
+
 class Shutdown(msgspec.Struct, frozen=True):
     """Ask the guest to shut down."""
 
@@ -147,6 +151,7 @@ Step = (
     | Adopt
     | LowerRebootCount
     | Start
+    | Pause
     | Shutdown
     | PowerOff
     | EndCrashedGuest
@@ -534,11 +539,3 @@ def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
             steps.append(PowerOff("it is being deleted"))
         steps.append(Undefine())
     return (*steps, RemoveFiles(paths), Done())
-
-
-def disks_never_created(desired: DesiredVm, observed: ObservedVm) -> tuple[int, ...]:
-    """The numbers of the disks that were never created, for a VM that is deleted before it was ready. If a VM was ready
-    before, a missing disk may return with its pool, and is not in the list."""
-    if not desired.deletion or desired.reported_generation:
-        return ()
-    return tuple(disk.number for disk in desired.disks if disk.path not in observed.volumes)

@@ -95,7 +95,10 @@ class PlanRunner:
         """Whether the VM still belongs to this node in this generation. Raises Unavailable ``start-unsure`` when the
         cluster may have given the VM up without this node knowing."""
         if domain is not None and domain.power is PowerState.PAUSED:  # it already uses its disks and addresses here
-            return True
+            # A user's pause can last for days, in which another node may have recovered the VM.
+            has_rested = domain.reason == vm.reported_reason == "user" and not self._context.host_shutdown.has_begun()
+            is_wanted_now = partial(is_current, context=self._context, vm=vm)
+            return not has_rested or await read_after_own_entry(self._context, is_wanted_now)
         gate = start_gate(self._context)
         if (is_wanted := await gate.confirm(vm)) is None:
             reason = await self._context.check_ownership(self._states.of(vm).was_running or gate.is_overridden(vm))
@@ -133,6 +136,8 @@ class PlanRunner:
             case plans.Shutdown():
                 state.shutdown_generation = vm.generation
                 state.shutdown_sent_ms = self._context.log_clock.now_ms()
+            case plans.Pause():
+                state.paused_generation = vm.generation
             case plans.RemoveFiles():
                 state.files_removed = True
             case _:

@@ -30,14 +30,14 @@ from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.boot_wait.start_gate import start_gate
 from girginosvm.features.vm.start_order.waits import waits
 from girginosvm.features.vm.vm.desired_state import DesiredVm
+from girginosvm.features.vm.vm.on_host import pause_plan, task_plan, unmanaged
 from girginosvm.features.vm.vm.on_host import plan as plans
-from girginosvm.features.vm.vm.on_host import task_plan, unmanaged
 from girginosvm.features.vm.vm.on_host.host_state import HostState, observe_host, pools_in_use
 from girginosvm.features.vm.vm.on_host.load_desired import readable_vms, vms_to_leave_alone
 from girginosvm.features.vm.vm.on_host.local_state import LocalState, LocalStates
 from girginosvm.features.vm.vm.on_host.log_rotation import LogRotation
 from girginosvm.features.vm.vm.on_host.plan_runner import PlanRunner
-from girginosvm.features.vm.vm.on_host.report_diff import build_report
+from girginosvm.features.vm.vm.on_host.report_diff import build_report, disks_never_created
 from girginosvm.features.vm.vm.on_host.seed_checks import SeedChecks, seed_inputs
 from girginosvm.features.vm.vm.on_host.shared_state import warm_standbys
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
@@ -81,7 +81,7 @@ class VmReconciler:
         "image_copy",
         "safeguard",
         *own_vms("vm", "vm_disk", "vm_nic", "vm_migration", "vm_leftover", "vm_task", "disk_client"),
-        *own_vms("vm_device", "device_booking"),
+        *own_vms("vm_device", "device_booking", "vm_pause", "vm_hibernation"),
     )
     resync_s = 30.0
 
@@ -263,6 +263,7 @@ class VmReconciler:
         # Without a quorum the database does not have the newest generation that was reached.
         generation = max(vm.reported_generation, state.done_generation)
         steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)
+        steps = pause_plan.adjust(vm, observed, steps, has_paused=state.paused_generation == vm.generation)
         steps = waits(self._context).hold(vm, observed, steps)
         last = steps[-1]
         overdue = self._overdue(vm, last, observed.now_ms)
@@ -283,7 +284,7 @@ class VmReconciler:
                 node=self._context.node,
                 observed_generation=vm.generation,
                 problem=problem,
-                disks_never_created=plans.disks_never_created(vm, observed),
+                disks_never_created=disks_never_created(vm, observed),
             )
             self._reporter.send_if_changed(vm, queue, report)
             subject = f"{vm.id} disks"

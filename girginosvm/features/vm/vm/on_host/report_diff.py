@@ -12,7 +12,7 @@ from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.stored_messages import as_value, shorten
 from girginosvm.core.texts.stored_texts import as_sentence
 from girginosvm.features.vm.vm.desired_state import DesiredVm, RunningGuest, VmSize
-from girginosvm.features.vm.vm.on_host.plan import changes_at_restart, guest_lacks, has_guest
+from girginosvm.features.vm.vm.on_host.plan import ObservedVm, changes_at_restart, guest_lacks, has_guest
 from girginosvm.features.vm.vm.reports import ReportVm
 
 # After these errors the request is still pending: the host has not refused it.
@@ -117,3 +117,11 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
     )
     has_news = report.processor is not None or report.guest_size is not None
     return now != before or has_news or bool(report.step and report.step != last_step)
+
+
+def disks_never_created(desired: DesiredVm, observed: ObservedVm) -> tuple[int, ...]:
+    """The numbers of the disks that were never created, for a VM that is deleted before it was ready. If a VM was ready
+    before, a missing disk may return with its pool, and is not in the list."""
+    if not desired.deletion or desired.reported_generation:
+        return ()
+    return tuple(disk.number for disk in desired.disks if disk.path not in observed.volumes)

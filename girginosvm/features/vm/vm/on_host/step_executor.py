@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
@@ -21,6 +22,7 @@ from girginosvm.core.host.host_types import (
     VolumeSpec,
     disk_target,
 )
+from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.passthrough import PassedDevice
 from girginosvm.core.storage.kinds import kind_of
@@ -156,6 +158,8 @@ class StepExecutor:
                     await self._start(vm)
             case plans.Start():
                 await self._start(vm)
+            case plans.Pause():
+                await domains.pause_guest(vm.id, generation=generation)
             case plans.Shutdown():
                 await domains.shutdown(vm.id, generation=generation)
             case plans.PowerOff() | plans.EndCrashedGuest():
@@ -178,8 +182,30 @@ class StepExecutor:
             await self._define(vm, await checked_devices(self._context, vm.host_devices))
         await disk_access(self._context, vm.id, vm.disks).confirm_start()
         await self._restore_firmware(vm)
+        if vm.saved_memory:
+            await self._load_memory(vm)
         async with self._explaining_kvm():
+            may_boot = may_boot and not vm.is_paused
             await domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests, may_boot=may_boot)
+
+    async def _load_memory(self, vm: DesiredVm) -> None:
+        """Load the memory of a hibernated VM, unless it was used. A file in an unmounted pool would only seem used."""
+        host, disks = self._context.host, tuple(disk_spec(vm, disk) for disk in vm.disks)
+        spec = SnapshotSpec(vm=vm.id, id="", disks=disks, memory_path=vm.saved_memory, domain=self.domain_spec(vm))
+        await host.volumes.observe(os.path.dirname(vm.saved_memory), ())
+        await disk_readers(self._context).release(vm.id)
+        try:
+            await host.snapshots.load_memory(spec)
+        except HostError as error:
+            if error.code != "libvirt-refused":
+                raise
+            detail = phrase(
+                "the saved memory cannot be loaded ({reason}); to boot without it, run: "
+                "girginosvm vm hibernate {name} --discard-memory",
+                reason=error.cause,
+                name=vm.name,
+            )
+            raise HostError("libvirt-refused", detail) from error
 
     @asynccontextmanager
     async def _explaining_kvm(self) -> AsyncIterator[None]:

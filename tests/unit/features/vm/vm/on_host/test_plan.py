@@ -28,10 +28,10 @@ from girginosvm.features.vm.vm.on_host.plan import (
     Undefine,
     VolumeMissing,
     Wait,
-    disks_never_created,
     guest_lacks,
     plan,
 )
+from girginosvm.features.vm.vm.on_host.report_diff import disks_never_created
 from girginosvm.features.vm.vm.options import OPTIONS, VmOptions
 from girginosvm.features.vm.vm.records import StoredTask
 from tests.support.changed_options import CHANGED_OPTIONS

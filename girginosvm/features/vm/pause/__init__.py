@@ -1,0 +1,1 @@
+"""Paused and hibernated VMs."""

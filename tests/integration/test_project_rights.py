@@ -99,7 +99,8 @@ def test_first_grant_and_the_refusal_of_a_creation_say_what_is_missing(node: Bac
     assert "offer create --network NAME --pool NAME --project wiki" in said
     succeed(node, "POST", "/v1/vpcs", {"name": "wiki-net", "cidr": "10.77.0.0/24", "project": "wiki"})
     refusal = client.send("POST", "/v1/vms", {"name": "app", "image": "tiny", "memory_mb": 64}).json
-    assert (refusal["code"], refusal["hint"].endswith("one of these: wiki-net")) == ("not-offered", True)
+    assert (refusal["code"], refusal["detail"]) == ("not-offered", "no pool is offered to project wiki")
+    assert client.send("GET", "/v1/vm-defaults").json["network"] == "wiki-net"
     assert client.names("/v1/networks") == ["wiki-net"]
 
 

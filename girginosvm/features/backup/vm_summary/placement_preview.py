@@ -20,6 +20,7 @@ from girginosvm.features.replication.protection.failover_policy import has_enoug
 from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.storage.shared_pool.records import find_shared_pool
 from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.features.vm.vm.new_hardware import new_hardware, placement_request
@@ -114,7 +115,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
             networks=[network.name] if network else [],
             firewall=PRESETS[preset],
             protect=bool(self.protect),
-            is_protected=bool(self.protect) and fit > 1 and load_policy(reader).armed and has_enough_nodes(reader),
+            is_protected=bool(self.protect) and fit > 1 and _has_failover_at_once(reader, self.pool),
             backups=subject,
         )
         return PlacementPreview(
@@ -129,3 +130,9 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
                 for reason in summarize(candidates)
             ],
         )
+
+
+def _has_failover_at_once(reader: Reader, pool: str) -> bool:
+    """Return whether a VM in this pool is protected without a copy of its disks, which could still fail."""
+    shared = find_shared_pool(reader, pool)
+    return shared is not None and shared.fence == "proved" and load_policy(reader).armed and has_enough_nodes(reader)

@@ -7,7 +7,6 @@ import msgspec
 from girginosvm.core.access import Role
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import field
-from girginosvm.features.access.grant.offered import name_of_shared
 from girginosvm.features.access.vm_defaults.records import VmDefaults, shown_defaults
 from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.state.reader import Reader
@@ -51,8 +50,8 @@ class ShowVmDefaults(Query, frozen=True, kw_only=True):
         firewall = defaults.firewall(self.network or network.value)
         choices = {"pool": pool, "network": network, "firewall": firewall, "protect": protection}
         return NewVmDefaults(
-            pool=name_of_shared(reader, "pool", pool.value) or "",
-            network=name_of_shared(reader, "network", network.value) or "",
+            pool=reader.value("SELECT name FROM pool WHERE id = ?", (pool.value,)) or "",
+            network=reader.value("SELECT name FROM network WHERE id = ?", (network.value,)) or "",
             firewall=firewall.value,
             protect=protection.value == "on",
             sources={name: choice.source for name, choice in choices.items() if choice.source},

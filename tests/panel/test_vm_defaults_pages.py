@@ -58,7 +58,7 @@ def test_dialog_of_a_clone_says_that_the_clone_accepts_no_connection(chromium, t
         vm = node.call_ok("POST", "/v1/vms", {"name": "web", "image": "tiny", "firewall": "locked"})["vm"]
         node.wait_for(f"/v1/vms/{vm}", lambda row: row["state"] == "running")
         page = open_panel(f"#/machines/{vm}", "admin", LOOKS[1])
-        page.locator(".head .square[aria-haspopup=menu]").click()
+        page.locator(".btns .square[aria-haspopup=menu]").first.click()
         page.get_by_role("menuitem", name="Klonla").click()
         expect(page.locator("dialog")).to_contain_text("korumasız, yedeklenmiyor, gelen bağlantı kabul etmiyor.")
         assert check(page, "defaults-clone") == []

@@ -122,7 +122,7 @@ PLAIN_FIELDS = {
     "month",
     *("assertion", "attestation", "origin"),  # test_tenant_passkeys.py tries those of other users
     "language",
-    *("count", "location", "nic", "port", "protocol", "public_key", "vm_port"),
+    *("count", "firewall", "location", "nic", "port", "protocol", "public_key", "vm_port"),
     *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
     *("force", "isolated", "kind", "limit", "name", "new", "note", "password", "range", "revision", "role", "rules"),
     "location",  # test_sold.py shows that an unknown one is answered like a hidden one

@@ -16,6 +16,7 @@ from girginosvm.cli.commands import CliCommand, CommandField
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import command_parser
 from girginosvm.cli.parsing.arguments import parse
+from girginosvm.core.texts.command_names import shown
 from tests.architecture.test_advised_commands import ALL_COMMANDS, MENTION, ROOT, texts_of
 
 UNITS = {"MiB": "size", "GiB": "size", "MiB/s": "rate", "seconds": "duration"}
@@ -51,7 +52,7 @@ def options_of(command: CliCommand) -> Iterator[CommandField]:
             continue
         flag = next(flag for flag in action.option_strings if flag.startswith("--"))[2:]
         kind = "bool" if action.nargs == 0 else "str"
-        yield fields.get(action.dest) or {"name": action.dest, "flag": flag, "help": "", "type": kind}
+        yield {"name": action.dest, "help": "", "type": kind} | fields.get(action.dest, {}) | {"flag": flag}
 
 
 def entry_for(command: CliCommand, flag: str) -> Entry | None:
@@ -84,6 +85,13 @@ def faults_of(command: CliCommand) -> Iterator[str]:
 def test_every_option_is_in_the_list_with_its_kind_of_value() -> None:
     faults = [fault for command in ALL_COMMANDS for fault in faults_of(command)]
     assert not faults, "\n".join(faults)
+
+
+def test_option_that_selects_a_form_of_a_change_is_not_a_synonym() -> None:
+    """A form of a query is named after what it shows, such as `node show --cpu`, and so is not in the list."""
+    synonyms = {f"--{word}" for entry in ENTRIES for word in entry.synonyms}
+    forms = [shown(command["name"]) for command in ALL_COMMANDS if command["kind"] == "command"]
+    assert [form for form in forms if form.selector in synonyms] == []
 
 
 @pytest.mark.parametrize(

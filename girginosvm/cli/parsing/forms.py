@@ -20,7 +20,7 @@ _COMBINABLE: Final = frozenset(
     {"alert channel set", "customer set", "ha set", "node set", "plan set", "storage pool set", "user set"}
     | {"vm disk set", "vm set"}
 )
-_OPPOSITES: Final = {"--enable": "--disable", "--pause": "--resume"}
+_OPPOSITES: Final = {"--pause": "--resume"}
 Options = dict[str, argparse.Action]
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from girginosvm.cli.errors import usage_error
 from girginosvm.core.parsing.options import JoinWithCommas, StoreOnce
+from girginosvm.core.texts.command_names import shown
 
 if TYPE_CHECKING:
     from girginosvm.cli.commands import CliCommand
@@ -24,6 +25,8 @@ PARAMETERS: Final = tuple(parameter for parameter, _ in _CONDITIONS.values())
 
 def flags_of(command: CliCommand) -> list[str]:
     """Return the conditions that a batch takes. `vm set` takes none, since there `--tag` is what the VMs get."""
+    if shown(command["name"]).listed == "vm set":  # also its forms
+        return []
     own = {field["flag"] for field in command["fields"]}
     return [flag for flag in _CONDITIONS if flag not in own] if own.isdisjoint(("tag", "project", "plan")) else []
 

@@ -31,7 +31,7 @@ def check_size_of_plan(invocation: Invocation, client: Client, console: Console)
 
 
 def with_restore_test(invocation: Invocation, client: Client, console: Console, answer: Answer) -> Answer:
-    """Add the result of the restore test to the answer of `vm backup verify --boot`."""
+    """Add the result of the restore test to the answer of `vm backup verify --boot-test`."""
     if invocation.options._no_wait or not invocation.values.get("boot"):
         return answer
     backup = client.get(f"/v1/vm-backups/{answer['backup']}").value

@@ -144,7 +144,7 @@ def test_failure_of_a_later_form_says_that_the_earlier_ones_were_applied(run_cli
     [
         ("node set n1 --domain rack1 --overcommit much", "invalid value for --overcommit"),
         ("node set n1", "node set needs one of these options"),
-        ("user set ada --enable --disable", "--enable and --disable contradict each other"),
+        ("user set ada --enabled --no-enabled", "--enabled and --no-enabled contradict each other"),
         ("node show n1 --cpu --log", "--cpu and --log cannot be combined"),
         ("fw set web --allow-api --default-in drop", "--allow-api and --default-in cannot be combined"),
     ],
@@ -161,12 +161,12 @@ def test_selector_after_two_dashes_is_an_argument() -> None:
 
 def test_help_and_completion_show_the_forms(run_cli: RunCli, capsys: pytest.CaptureFixture[str]) -> None:
     run_cli("user set --help")
-    assert "girginosvm user set USER... --disable" in capsys.readouterr().out
+    assert "girginosvm user set USER... --no-enabled" in capsys.readouterr().out
 
     def offered(line: str) -> list[str]:
         return [word for word, _ in completion.candidates(line.split(" "), lambda resource: [f"a-{resource}"])]
 
-    assert offered("user set ada --dis") == ["--disable"]
+    assert offered("user set ada --no-en") == ["--no-enabled"]
     assert offered("node set ") == ["a-member"]
     assert offered("vm show web --availability --mo") == ["--month"]
     assert offered("vm create --anti") == []

@@ -5076,7 +5076,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'addresses', 'help': 'IPv4 addresses of each VM.', 'flag': 'addresses', 'type': 'int', 'optional': True},
             {'name': 'locations', 'help': 'Tags of the nodes that its VMs run on; "": all nodes.', 'flag': 'location', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'devices', 'help': 'Host devices of each new VM, by mapping; gpu,gpu for two; "": none.', 'flag': 'device', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
-            {'name': 'default', 'help': 'A number that gets its default again.', 'flag': 'default', 'type': 'list', 'item': 'str', 'choices': ['backups', 'snapshots']},
+            {'name': 'default', 'help': 'A number that gets its default again.', 'flag': 'use-default', 'type': 'list', 'item': 'str', 'choices': ['backups', 'snapshots'], 'former_flag': 'default'},
         ],
         'idempotent': True,
     },

@@ -109,7 +109,7 @@ def _has_rows(client: Client, path: str, condition: str) -> bool:
 
 
 def _find_names(query: dict[str, str], conditions: list[Condition], client: Client, console: Console) -> list[str]:
-    page = client.get("/v1/vms", {**query, "limit": 1000}).value
+    page = client.get("/v1/vms", {**query, "limit": 1000, "cursor": ""}).value
     vms = list(page["items"])
     while page["next"]:
         page = client.get("/v1/vms", {**query, "limit": 1000, "cursor": page["next"]}).value

@@ -9,7 +9,7 @@ import pytest
 
 from tests.unit.cli.conftest import VM, Terminal
 
-WEB = {**VM, "project": "default"}
+WEB = {**VM, "project": "default", "tags": ["test"]}
 
 
 def answer_list(agent: Any, path: str, condition: str, *items: Any, limit: int = 1) -> None:

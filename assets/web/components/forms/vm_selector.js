@@ -42,7 +42,7 @@ function preview() {
   function show(selection) {
     clearTimeout(timer);
     const lists = SELECTOR_LISTS.filter((name) => selection[name].length).map((name) => [name, selection[name].join(",")]);
-    if (!lists.length) element.textContent = selection.all_vms ? "" : t("selector.empty");
+    if (!lists.length) element.textContent = t("selector.empty");
     const asked = (timer = lists.length && setTimeout(() => ask(lists, selection.match, asked), TYPING_MS));
   }
   return { element, show };
@@ -60,8 +60,8 @@ function control(attributes, start, { hasAll, accepts }) {
   const picker = vmChoice(vms, { chosen: vms.filter((vm) => start.vms.includes(fullName(vm))), onChange: oninput });
   const single = h("details", { open: start.vms.length > 0 }, h("summary", {}, t("selector.vms")), picker.element);
   const lists = h("div", { class: "selector-lists" }, inputs.map((input) => labelled(t(`selector.${input.name}`), input)));
-  const some = h("div", { class: "vm-selector" }, lists, matchLine, single);
   const sentence = preview();
+  const some = h("div", { class: "vm-selector" }, lists, matchLine, sentence.element, single);
 
   function read() {
     const isAll = Boolean(all) && all.control.checked;
@@ -77,7 +77,7 @@ function control(attributes, start, { hasAll, accepts }) {
   }
   draw();
   // The form's label names the group, and has no single input to point to.
-  const element = h("div", { id: attributes.id, class: "vm-selector", role: "group", "aria-label": t("field.selector"), tabindex: -1 }, all, some, sentence.element);
+  const element = h("div", { id: attributes.id, class: "vm-selector", role: "group", "aria-label": t("field.selector"), tabindex: -1 }, all, some);
   return { element, input: element, read };
 }
 

@@ -53,7 +53,8 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
         field('Host devices of each new VM, by mapping; gpu,gpu for two; "": none.', flag="device", separated=True),
     ] = None
     default: Annotated[
-        tuple[Literal["snapshots", "backups"], ...], field("A number that gets its default again.", max_length=2)
+        tuple[Literal["snapshots", "backups"], ...],
+        field("A number that gets its default again.", flag="use-default", former_flag="default", max_length=2),
     ] = ()
 
     def _changes(self) -> dict[str, Any]:

@@ -10,7 +10,7 @@ import pytest
 
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing.arguments import rule_warnings
-from girginosvm.cli.parsing.command_parser import build_parser
+from girginosvm.cli.parsing.command_parser import build_parser, is_selector_parameter
 from tests.unit.cli.parsing.test_arguments import ALL, parse_line
 
 
@@ -21,6 +21,8 @@ def test_no_option_of_any_command_drops_one_of_two_values(monkeypatch: pytest.Mo
     for command in ALL:
         for field in command["fields"]:
             if field["type"] in ("list", "bool") or field["name"] in ("filter", "memory_mb", *command["positionals"]):
+                continue
+            if is_selector_parameter(command, field):  # their values are joined
                 continue
             flag, values = f"--{field['flag']}", field.get("choices", ["1", "2"])
             if len(values) > 1:

@@ -109,7 +109,7 @@ async def test_url_of_a_node_is_used_by_a_command_that_takes_an_address(run_cli,
         ("vm create web --image debian --key {file}", "--ssh-key"),
         ("backup destination add nas --kind s3 --key AKIAIOSFODNN7EXAMPLE", "--access-key"),
         (f"{WEBHOOK} --format slack", "--payload"),
-        ("vm export web --format=qcow2", "--type"),
+        ("vm export web --format=qcow2", "--kind"),
         ("fw set web -f rules.yaml", "--file"),
     ],
 )

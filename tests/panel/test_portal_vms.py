@@ -271,7 +271,7 @@ def test_overview_shows_the_traffic_that_counts_and_the_lower_speed(visits: Visi
     page.route("**/traffic", add_figures)
     visit(page, f"vms/{vm}")
     expect(page.locator(".card", has_text="Traffic")).to_contain_text("3 GiB of 2 GiB")
-    expect(page.locator("main .status-note")).to_contain_text("limited to 10 Mbit/s")
+    expect(page.locator("main .status-note").first).to_contain_text("limited to 10 Mbit/s")
 
 
 def test_turkish_errors_and_events_keep_the_name_of_the_vm(visits: Visits, node: PortalNode) -> None:
@@ -396,6 +396,7 @@ def test_form_says_that_nothing_can_connect_and_a_key_proposes_ssh(
 ) -> None:
     customer = add_customer(node, self_service=True)
     page = visits.enter(customer, "create", look)
+    expect(page.locator("[name=network]:checked")).to_have_value("public")
     expect(page.locator("[name=firewall]:checked")).to_have_value("locked")
     expect(page.locator(".status-note")).to_contain_text("public")
     page.locator("[type=submit]").scroll_into_view_if_needed()

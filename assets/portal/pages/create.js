@@ -50,8 +50,8 @@ const PRESETS = ["ssh-only", "web", "locked", "open"];
 
 /** The choice of incoming connections, and the sentence about the new VM. `update(form, changed)` follows the other fields. */
 function accessParts() {
-  const [choice, sentence] = [h("div", {}), h("div", { role: "status" })];
-  let [chosen, lastQuery, defaults] = [null, null, null];
+  const [choice, sentence] = [h("div", {}), h("div", { class: "form-summary", role: "status" })];
+  let [chosen, chosenNetwork, lastQuery, defaults] = [null, "", null, null];
   function show(values) {
     if (!defaults) return;
     const hasKey = Boolean(values.ssh_keys?.trim()) || withSavedKeys(values).saved_keys.length > 0;
@@ -71,14 +71,17 @@ function accessParts() {
   }
   async function update(element, changed = null) {
     if (changed?.name === "firewall") chosen = changed.value;
+    if (changed?.name === "network") chosenNetwork = changed.value;
     const read = () => Object.fromEntries(new FormData(element));
-    const { plan = "", network = "", project = "" } = read();
-    const query = String(new URLSearchParams({ plan, network, project }));
+    const { plan = "", project = "" } = read();
+    const query = String(new URLSearchParams({ plan, network: chosenNetwork, project }));
     if (query !== lastQuery) {
       lastQuery = query;
       const answer = await get(`/v1/vm-defaults?${query}`).catch(() => null); // sending the form says what is wrong
       if (query !== lastQuery) return;
       defaults = answer;
+      // Until the user picks a network, the form follows the default of the plan or the project.
+      for (const input of answer ? element.querySelectorAll("[name=network]") : []) input.checked = input.value === answer.network;
       if (!answer) [choice, sentence].forEach((part) => part.replaceChildren());
     }
     show(read());

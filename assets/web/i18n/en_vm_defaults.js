@@ -20,9 +20,10 @@ export default {
   "field.default-network": "Network",
   "field.default-firewall": "Incoming connections",
   "field.default-protection": "Protection",
-  "hint.default-pool": "Teams and tenants get it only if it is offered to them.",
+  "hint.default-pool": "If you offer pools to teams or tenants, they get only an offered one.",
   "hint.default-network": "Teams and tenants get it only if it is offered to them.",
   "hint.default-firewall": "Without a default, a VM gets the preset of its network.",
   "hint.default-protection": "A protected VM restarts on another node if its host fails.",
+  "vm-summary.closed.short": "It will accept no incoming connection.",
   "vm-summary.closed": "To allow SSH or other connections, choose another firewall preset. You can also do that later, on the VM's Firewall tab.",
 };

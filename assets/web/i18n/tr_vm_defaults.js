@@ -20,9 +20,10 @@ export default {
   "field.default-network": "Ağ",
   "field.default-firewall": "Gelen bağlantılar",
   "field.default-protection": "Koruma",
-  "hint.default-pool": "Ekipler ve kiracılar bu havuzu yalnızca kendilerine sunulmuşsa alır.",
+  "hint.default-pool": "Ekiplere ya da kiracılara havuz sunuyorsanız yalnızca sunulan bir havuzu alırlar.",
   "hint.default-network": "Ekipler ve kiracılar bu ağı yalnızca kendilerine sunulmuşsa alır.",
   "hint.default-firewall": "Varsayılan yoksa sanal makine, ağının ön ayarını alır.",
   "hint.default-protection": "Korunan bir sanal makine, sunucusu arızalanırsa başka bir düğümde yeniden başlar.",
+  "vm-summary.closed.short": "Gelen bağlantı kabul etmeyecek.",
   "vm-summary.closed": "SSH ya da başka bağlantılara izin vermek için başka bir güvenlik duvarı ön ayarı seçin. Bunu daha sonra sanal makinenin Güvenlik duvarı sekmesinden de yapabilirsiniz.",
 };

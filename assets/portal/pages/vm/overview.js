@@ -81,6 +81,7 @@ const throttledNote = (speed) =>
 
 const closedNote = (vm) =>
   !vm.accepts_connections &&
+  !vm.suspended &&
   statusNote("attn", t("vm.closed"), t("incoming.locked.say"), mayChange(vm) && linkButton(t("vm.closed.do"), to("vms", vm.id, "firewall")));
 
 export const overviewTab = (id) => ({

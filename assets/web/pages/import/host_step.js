@@ -44,6 +44,7 @@ function vmLine(first) {
       const parts = [
         found && detail(`${found.vcpu} vCPU`, bytes(found.memory_bytes), t("import.host.disks", { size: diskBytes([vm]) }), networks),
         found?.kept.notes && detail(found.kept.notes.slice(0, 200)),
+        found?.summary?.accepts_connections === false && h("p", {}, t("vm-summary.closed.short")),
         vm.problem && problemNote(vm),
       ];
       facts.replaceChildren(...parts.filter(Boolean));

@@ -12,8 +12,10 @@ import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
+import { get } from "../../http.js";
 import { bytes, duration, errorText, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
+import { summaryLine } from "../../vm_summary.js";
 import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
 import { showScreen } from "../backup/restore_test_screen.js";
@@ -25,7 +27,8 @@ const SHAPES = { copying: "working", converting: "working", waiting: "attention"
 const hasEnded = ({ state }) => ["done", "failed", "cancelled"].includes(state);
 const isFromHost = (entry) => Boolean(entry.host_key);
 
-function openDialog(action, key, entry, only, options = {}) {
+async function openDialog(action, key, entry, only, options = {}) {
+  const summary = action === "FinishImport" && (await get(`/v1/vms/${entry.id}/summary`).catch(() => null));
   const overrides = {
     password: described("ssh-password"),
     host_key: named("import-key"),
@@ -35,6 +38,7 @@ function openDialog(action, key, entry, only, options = {}) {
   return keyedDialog(action, key, entry, {
     fixed: { name: entry.id },
     shown: { name: `${entry.project}/${entry.name}` },
+    details: [summaryLine(summary)],
     formOptions: { only, overrides },
     done: () => toast(t(`${key}.said`, entry)),
     ...options,

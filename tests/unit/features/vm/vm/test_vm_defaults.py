@@ -14,11 +14,13 @@ from girginosvm.core.tenants import actor_id
 from girginosvm.features.access.customer.project_commands import ChangeProject, RemoveProject
 from girginosvm.features.access.vm_defaults.commands import SetVmDefaults
 from girginosvm.features.access.vm_defaults.records import VmDefaults, stored_defaults
+from girginosvm.features.administration.join.returning_settings import ReturnSettings
 from girginosvm.features.backup.policy.commands import SetBackupPolicy
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.queries import PreviewRestore
 from girginosvm.features.backup.vm_summary.placement_preview import PreviewPlacement
 from girginosvm.features.backup.vm_summary.queries import summary_of
+from girginosvm.features.cluster.membership.responses import ImportedPool, NodeInventory
 from girginosvm.features.cluster.safeguard.commands import SetSafeguard
 from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
@@ -27,7 +29,7 @@ from girginosvm.features.tenants.self_service.offer_commands import AddOffers
 from girginosvm.features.vm.hardware.plan_commands import AddPlan, ChangePlan, RemovePlan
 from girginosvm.features.vm.vm.commands import CreateVm
 from tests.support.confined_users import send
-from tests.support.feature_engine import ADMIN
+from tests.support.feature_engine import ADMIN, NODE
 from tests.support.team_cluster import TeamCluster
 
 
@@ -99,6 +101,14 @@ def test_removed_objects_leave_no_default_to_their_namesakes(cluster: Cluster) -
     assert (raised.value.code, "default, slow" in raised.value.hint) == ("pool-missing", True)
     cluster.run(RemovePool(pool=cluster.slow))
     assert cluster.chosen()[:2] == ("default", "default")
+
+
+def test_pool_that_a_returning_host_replaces_stays_the_default(cluster: Cluster) -> None:
+    cluster.run(SetVmDefaults(pool=cluster.fast))
+    used = NodeInventory(pools=(ImportedPool(name="fast", path="/mnt/fast", reserve_percent=5),))
+    cluster.run(ReturnSettings(node=NODE, name="h1", used=used))
+    assert cluster.run(AddPool(name="fast", path="/mnt/fast"))["pool"] != cluster.fast
+    assert cluster.chosen()[0] == "fast"
 
 
 def test_network_of_a_project_is_the_default_of_no_other(cluster: Cluster) -> None:

@@ -33,6 +33,11 @@ def protect(daemon: Any, vm: str, standby: str) -> None:
     daemon.protect(vm)
 
 
+def running_without_standby(daemon: Any) -> set[str]:
+    rows = daemon.send("GET", "/v1/ha/vms?all=true&limit=1000")["items"]
+    return {row["id"] for row in rows if not row["prepared"] and row["state"] != "stopped"}
+
+
 def decide(daemon: Any, vm: str, **seen: Any) -> str:
     """Let the standby node n1 ask for a failover, and return the decision. ``seen`` is what only that node knows."""
     facts = {"disk": "up-to-date", "connected": False, "lease_left_ms": 0, "rule": "fast", "silent_ms": 850} | seen
@@ -83,9 +88,10 @@ def test_without_a_quorum_a_frozen_vm_is_shown_and_no_count_is_zero(open_page: A
     protect(daemon, ON_N1, "n2")
     page = open_page("#/replicas")
     counts = page.locator(".list > .views .tab")
-    expect(counts).to_have_text([re.compile(f"{count}$") for count in ("2", "0", "0")])
+    total, unprotected = len(daemon.items("/v1/vms")), len(running_without_standby(daemon))
+    expect(counts).to_have_text([re.compile(rf"\D{count}$") for count in (total, unprotected, 0)])
     daemon.set_unreachable("n2", "n3")
-    expect(counts).to_have_text([re.compile(f"{count}$") for count in ("2", "–", "–")])
+    expect(counts).to_have_text([re.compile(f"{count}$") for count in (total, "–", "–")])
     daemon.freeze(ON_N1)
     expect(line(page, ON_N1)).to_contain_text("Frozen")
     expect(counts.nth(1)).to_contain_text("1+")
@@ -97,8 +103,9 @@ def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page:
     protect(daemon, large, "n1")
     take_memory_of_n1(daemon, leave_gb=8)
     page = open_page("#/replicas", user="viewer")
-    page.get_by_role("link", name="With a standby node, but not protected: 1").click()
-    expect(page.locator("tr[data-id]")).to_have_count(1)
+    page.get_by_role("link", name=f"Not protected: {len(running_without_standby(daemon)) + 1}").click()
+    expect(line(page, ON_N3)).to_have_count(0)
+    page.locator(".list input[type=search]").fill(daemon.send("GET", f"/v1/vms/{large}")["name"])
     line(page, large).click()
     expect(page.locator(".failover")).to_contain_text("n1 lacks 2 GiB of memory")
     expect(page.locator(".failover button, .failover-header button")).to_have_count(0)
@@ -241,7 +248,8 @@ def test_time_until_a_host_counts_as_failed_is_shown_with_its_gap_and_changed(
 
 
 def test_running_vms_without_replicated_disks_count_as_not_protected(open_page: Any, daemon: Any) -> None:
-    others = [vm for vm in daemon.items("/v1/vms") if vm["state"] == "running" and vm["id"] != ON_N3]
+    others = running_without_standby(daemon)
+    assert {vm["id"] for vm in daemon.items("/v1/vms") if vm["state"] == "running"} - others == {ON_N3}
     expect(open_page("#/replicas").locator(".counts b")).to_have_text(
         ["Protected VMs: 1", f"Not protected: {len(others)}"]
     )

@@ -1729,7 +1729,6 @@ export default {
   "failover.since": "Since {time}, set by {name}",
   "failover.protected": "Protected VMs: {n}",
   "failover.unprotected": "Not protected: {n}",
-  "failover.unreplicated": "of these without a standby node: {n}",
   "failover.tab.vms": "VMs",
   "failover.tab.nodes": "If a host fails",
   "failover.tab.decisions": "Decisions",

@@ -58,7 +58,6 @@ export default {
   "maintain-keep.do": "Start maintenance of {name}",
   "maintain-keep.said": "Maintenance of {name} has started. Its VMs stay.",
   "drain.option": "Prepare for shutdown",
-  "failover.despite": "With a standby node, but not protected: {n}",
   "view.unprotected": "Not protected",
   "protect": "Protect VMs…",
   "protect.title": "Protect VMs",

@@ -1729,7 +1729,6 @@ export default {
   "failover.since": "{time} tarihinden beri; değiştiren: {name}",
   "failover.protected": "Korumalı: {n}",
   "failover.unprotected": "Korumasız: {n}",
-  "failover.unreplicated": "bunlardan standby düğümü olmayan: {n}",
   "failover.tab.vms": "Sanal makineler",
   "failover.tab.nodes": "Arıza durumunda",
   "failover.tab.decisions": "Kararlar",

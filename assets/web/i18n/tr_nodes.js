@@ -58,7 +58,6 @@ export default {
   "maintain-keep.do": "{name} bakımını başlat",
   "maintain-keep.said": "{name} bakımı başladı. Sanal makineleri yerinde kalıyor.",
   "drain.option": "Kapatmaya hazırla",
-  "failover.despite": "Standby düğümü olduğu hâlde korumasız: {n}",
   "view.unprotected": "Korumasız",
   "protect": "Sanal makineleri koru…",
   "protect.title": "Sanal makineleri koru",

@@ -8,7 +8,7 @@ import { to } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
 import { outageAddress, outageKind, outages, outageText, reserveWarning } from "./outages.js";
 import { switchFailover } from "./failover_actions.js";
-import { protectVms, unreplicatedVms } from "./protect_vms.js";
+import { protectVms } from "./protect_vms.js";
 
 const TABS = {
   vms: to("replicas"),
@@ -25,7 +25,7 @@ function keepCurrent(element, content) {
     const box = h("div", { class: element.className }, content());
     if (!box.isEqualNode(element)) element.replaceChildren(...box.childNodes);
   }
-  const stops = [watchFailover(draw), ...["vms", "nodes", "outages"].map((kind) => watch(kind, draw))];
+  const stops = [watchFailover(draw), ...["vms", "nodes", "outages", "unprepared", "failoverVms"].map((kind) => watch(kind, draw))];
   draw();
   return { draw, end: () => stops.forEach((stop) => stop()) };
 }
@@ -39,18 +39,14 @@ function switchButton({ armed }) {
 const protectButton = ({ armed }) =>
   writeButton(h("button", { type: "button", class: `btn compact ${armed ? "primary" : ""}`, onclick: () => protectVms() }, t("protect")), "vm.change");
 
-/** Each running VM is protected or not. One that is not either has no replicated disks, or a reason in the list. */
+/** Each VM that is meant to run is protected or not, as in the list. */
 function counts() {
   if (isProtectionStale()) return t("protection.unknown");
-  const rows = [...rowsOf("protections").values()];
-  const replicated = rows.filter(isUnprotected).length;
-  const unreplicated = unreplicatedVms().filter((vm) => vm.state === "running").length;
+  const rows = [...rowsOf("failoverVms").values()];
+  const count = (key, matches) => h("b", { class: "strong" }, t(key, { n: number(rows.filter(matches).length) }));
   return [
-    h("b", { class: "strong" }, t("failover.protected", { n: number(rows.filter(isProtected).length) })),
-    h("b", { class: "strong" }, t("failover.unprotected", { n: number(replicated + unreplicated) })),
-    unreplicated > 0 && h("span", {}, t("failover.unreplicated", { n: number(unreplicated) })),
-    replicated > 0 &&
-      h("a", { class: "link", href: `${TABS.vms}?show=unprotected` }, t("failover.despite", { n: number(replicated) })),
+    count("failover.protected", isProtected),
+    h("a", { class: "link", href: `${TABS.vms}?show=unprotected` }, count("failover.unprotected", isUnprotected)),
   ];
 }
 
@@ -80,7 +76,7 @@ function headerContent(currentTab) {
       h("h1", { class: "same" }, t("place.replicas")),
       policy && [badge(policy.armed ? "armed" : "disarmed"), h("div", { class: "btns" }, protectButton(policy), switchButton(policy))],
     ),
-    loadState("protections").loaded && h("p", { class: "counts" }, counts()),
+    loadState("failoverVms").loaded && h("p", { class: "counts" }, counts()),
     h("ul", { class: "worst-cases" }, worstCases()),
     problem && h("div", { class: "form-error", role: "alert" }, shape("fault"), h("p", {}, problem.message)),
     h(

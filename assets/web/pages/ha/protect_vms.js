@@ -17,7 +17,7 @@ await Promise.all([loadTexts("nodes"), loadTexts("checklist")]);
 const BODY = { protect: true };
 
 /** The VMs without a standby node. */
-export const unreplicatedVms = () =>
+const unreplicatedVms = () =>
   [...rowsOf("vms").values()].filter((vm) => vm.ours !== false && !rowsOf("protections").has(vm.id));
 
 const pathOf = (vm) => `/v1/vms/${encodeURIComponent(vm.id)}/settings`;

@@ -46,7 +46,7 @@ const priorityOf = (row) => protectionOf(row)?.priority ?? 0;
 const detailsOf = (row) =>
   withoutCopies(row) || replicaState(row) === "in-sync" ? protectionText(row, { isShort: true }) : replicaText(row);
 // Protection, reachability and operations are in no row.
-const subscribeTo = [watchFailover, (draw) => watch("operations", draw), (draw) => watch("unprepared", draw)];
+const subscribeTo = [watchFailover, (draw) => watch("operations", draw)];
 const OTHER_TABS = new Map([
   ["nodes", failoverNodesPage],
   ["memory", reservedMemoryPage],

@@ -13,8 +13,7 @@ from tests.support.team_cluster import TeamCluster
 def test_team_ends_only_its_own_protection():
     cluster = TeamCluster()
     with closing(cluster.engine):
-        cluster.add_vm("app", "shop")
-        vm = cluster.id("vm", "shop/app")
+        vm = cluster.add_vm("app", "shop")
         for is_on in (True, False):
             cluster.run(ChangeVm(vm=vm, protect=is_on), actor=cluster.team)
             assert is_wanted(cluster.engine.reader, vm) == is_on

@@ -2345,7 +2345,7 @@ export default {
   "the chosen node is not in location {location}": "seçilen düğüm {location} konumunda değil",
   "the plan follows each host's last check for packages; the run begins with a new one": "plan, sunucuların son paket denetimine dayanır; çalışma yeni bir denetimle başlar",
   "the acceptance test has no result; girginosvm cluster selftest show says why": "kabul testinin sonucu yok; nedenini girginosvm cluster selftest show gösterir",
-  "girginosvm cluster selftest show names the cause; correct it, and repeat the test with girginosvm node upgrade resume; or run node upgrade cancel": "nedeni girginosvm cluster selftest show gösterir; giderdikten sonra testi girginosvm node upgrade resume ile yineleyin ya da node upgrade cancel çalıştırın",
+  "girginosvm cluster selftest show names the cause; correct it, and repeat the test with girginosvm node upgrade resume; or run node upgrade cancel": "nedeni girginosvm cluster selftest show gösterir; giderdikten sonra testi girginosvm node upgrade resume ile tekrarlayın ya da node upgrade cancel çalıştırın",
   "an upgrade of hosts can end with the acceptance test when all nodes have been upgraded": "sunucu güncellemesinin sonunda kabul testi, ancak tüm düğümler yükseltildikten sonra çalıştırılabilir",
   "all hosts are done, but the acceptance test has failed": "tüm sunucular tamamlandı, ancak kabul testi başarısız oldu",
   "all hosts are done, but the acceptance test cannot begin: {reason}": "tüm sunucular tamamlandı, ancak kabul testi başlatılamıyor: {reason}",

@@ -187,7 +187,7 @@ def test_keyboard_leads_from_a_node_to_its_place_and_to_what_fails_with_each_dev
         ["2 devices would lose their power", "2 nodes would fail", "quorum would be lost"]
     )
     node.call("DELETE", "/v1/dcim/cables/sw1:psu")
-    expect(page.locator(".outcomes li")).to_contain_text(["lose their power: 1n2", "quorum would hold"])
+    expect(page.locator(".outcomes li")).to_contain_text(["1 device would lose its powern2", "quorum would hold"])
 
 
 def test_lists_are_searched_and_all_pages_fit_each_look(open_panel, node, ids):

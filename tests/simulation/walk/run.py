@@ -63,6 +63,8 @@ class Run:
         while obstacles := join.obstacles(node):
             if self.world.now_s > deadline_s:
                 raise BrokenInvariant([f"join: {obstacle.text}" for obstacle in obstacles], self)
+            for vm in own.list("ListVms", filter="state=hibernated"):
+                await self.do("HibernateVm", vm=vm.name, discard_memory=True)
             await asyncio.sleep(0.3)
         self._read_results()  # now, since operations and events stay in the archive of the host
         exported, self.cluster = join.detach(node), self._main_cluster

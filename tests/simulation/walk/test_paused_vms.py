@@ -9,6 +9,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up, backups, with_destination
+from tests.simulation.walk.test_migrations import until
 from tests.simulation.walk.test_shared_pools import each_pool, with_shared_vm
 
 
@@ -227,3 +228,31 @@ async def test_vm_on_a_shared_pool_moves_paused_and_is_hibernated(run, pool):
     assert await run.do("MigrateVm", vm="db") == "vm-hibernated"
     await step(run, "StartVm", vm="db")
     assert (guest(run, "db"), len(events(run, "vm.continued"))) == (("h2", "running", "unpaused"), 1)
+
+
+def test_vm_stays_paused_when_its_host_joins():
+    async def sequence(run):
+        await run.do("set_up_host")
+        await step(run, "upload_image", node="h3", name="other")
+        await step(run, "CreateVm", name="db", image="other", memory_mb=256, disk_gb=2)
+        await step(run, "RebootVm", vm="db")
+        await step(run, "PauseVm", vm="db")
+        await step(run, "join_host")
+        assert guest(run, "db") == ("h3", "paused", "user")
+        await step(run, "ResumeVm", vm="db")
+
+    run_sequence(sequence)
+
+
+def test_paused_vm_gets_its_protection_and_resume_does_not_wait_for_that():
+    async def sequence(run):
+        await step(run, "PauseVm", vm="web")
+        assert await run.do("ChangeVm", vm="web", protect=True) == ""
+        await until(run, lambda: run.cluster.engine.rows("SELECT 1 FROM vm_migration"), 200)
+        assert await run.do("ResumeVm", vm="web") == ""
+        await until(run, lambda: guest(run)[1] == "running", 200)
+        await step(run, "PauseVm", vm="web")
+        await run.do("wait", seconds=400)
+        assert (guest(run), run.find_vm("web").disks[0].path[:9]) == (("h1", "paused", "user"), "/dev/drbd")
+
+    run_sequence(sequence)

@@ -29,7 +29,7 @@ export const isResting = (vm) => vm.state === "paused" && vm.state_reason === "u
 /** The menu items that suit the state of a VM. `item(key, icon, permission, run, danger)` makes one. */
 export const pauseItems = (vm, item) => [
   vm.state === "running" && item("vm-pause", "pause", "vm.power", pause),
-  (vm.state === "running" || isResting(vm)) && !vm.adopted && item("hibernate", "theme", "vm.power", hibernate),
+  (vm.state === "running" || isResting(vm)) && !vm.adopted && item("hibernate", "hibernate", "vm.power", hibernate),
   vm.state === "hibernated" && item("discard-memory", "x", "vm.power", discardMemory, true),
 ];
 

@@ -10,6 +10,7 @@ from girginosvm.features.replication.protection.wishes import OPEN_WISHES
 from girginosvm.features.replication.shared_disks.records import pools_of
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.vm.pause.records import RUNS_OR_RESTS
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -18,7 +19,7 @@ from girginosvm.state.tx import Tx
 _IDLE: Final = f"""SELECT w.vm, vm.name, vm.generation, w.is_wanted, w.code FROM ({OPEN_WISHES}) w
 CROSS JOIN vm ON vm.id = w.vm JOIN vm_found f ON f.vm = vm.id
 WHERE vm.node = ?1 AND ?2 IN ('', w.vm) AND w.not_before_ms <= ?3 AND vm.doomed = ''
-  AND f.generation >= vm.generation AND f.state IN ('running', 'stopped') AND f.problem_code = ''
+  AND f.generation >= vm.generation AND f.problem_code = '' AND (f.state = 'stopped' OR {RUNS_OR_RESTS})
   AND NOT {activity.has_work("vm.id", *activity.ALL_WORK)}
   AND NOT EXISTS (SELECT 1 FROM vm_leftover l WHERE l.vm = vm.id AND l.node = vm.node)
 ORDER BY vm.created_index, vm.id"""

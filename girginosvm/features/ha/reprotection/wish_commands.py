@@ -15,6 +15,8 @@ from girginosvm.features.ha.reprotection.open_wishes import OpenWish, due_wishes
 from girginosvm.features.replication.protection import wishes
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.migration.reports import cancel_first_copy
+from girginosvm.features.vm.pause.commands import HibernateVm, PauseVm, ResumeVm
+from girginosvm.features.vm.pause.records import find_pause
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.state.tx import Tx
@@ -78,6 +80,10 @@ def give_way(tx: Tx, command: Command) -> None:
     """
     match command:
         case StopVm() | RebootVm() | DestroyVm() | UnprepareVm() | ChangeVm(protect=False):
+            vm = command.vm
+        case PauseVm() | HibernateVm():
+            vm = command.vm
+        case StartVm() | ResumeVm() if find_pause(tx, command.vm):
             vm = command.vm
         case StartVm() if tx.one("SELECT 1 FROM vm WHERE id = ? AND power = 'off'", (command.vm,)):
             vm = command.vm

@@ -84,7 +84,7 @@ def test_vm_is_backed_up_and_restored(open_panel: Any, node: BackupNode) -> None
     node.call("POST", "/v1/networks", {"name": "lab", "bridge": "br-lab"})
     press(line, "Restore…")
     page.get_by_label("Network default").select_option("lab")
-    expect(page.locator("dialog pre").first).to_contain_text("--network default=lab")
+    expect(page.locator("dialog pre").first).to_contain_text("--map-network default=lab")
     page.get_by_label("Start at once").check()
     expect(page.locator("dialog pre").first).to_contain_text("--live")
     submit(page)
@@ -164,7 +164,7 @@ def test_disk_is_left_out_of_backups_and_one_disk_is_restored(open_panel: Any, n
     choose(page.locator(".entry-line"), "Restore in place…")
     expect(page.locator("dialog .remarks")).to_contain_text("isk 2 is left out of backups, and stays as it is")
     page.get_by_label("Disks to restore").select_option("1")
-    expect(page.locator("dialog pre").first).to_contain_text("--disk 1")
+    expect(page.locator("dialog pre").first).to_contain_text("--disk-number 1")
     submit(page, typed="files")
     expect_toast(page, "files was restored.")
     after = [disk["path"] for disk in node.call("GET", f"/v1/vms/{vm}")["disks"]]
@@ -409,7 +409,7 @@ def test_roles_see_only_what_they_may_do(open_panel: Any, node: BackupNode, role
     go(page, f"#/machines/{vm}/backups")
     last = page.locator(".entry-line").last
     expect(last).to_be_visible()
-    assert page.locator(".loaded-list .section-head .btn").count() + last.locator(".btn").count() == buttons
+    assert page.get_by_role("button", name="Back up…").count() + last.locator(".btn").count() == buttons
 
 
 @pytest.mark.parametrize("look", LOOK_PARAMS)

@@ -1,4 +1,4 @@
-// The page of a project: its members, quota, offers, usage and VMs.
+// The page of a project: its members, quota, offers, defaults for new VMs, usage and VMs.
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { liveAnswer } from "../../components/live_answer.js";
@@ -18,8 +18,8 @@ const SECTIONS = [
   (project) => isAllowed("access.read") && memberList(project),
   (project) => quotaSection({ project: project.id }, project.name),
   (project) => mayList("/v1/offers") && offerList(project),
-  (project) => mayList("/v1/usage") && usageSection({ project: project.id }, project.name),
   projectDefaults,
+  (project) => mayList("/v1/usage") && usageSection({ project: project.id }, project.name),
   projectVms,
 ];
 

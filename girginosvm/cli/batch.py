@@ -82,7 +82,7 @@ def execute_all(invocations: list[Invocation], client: Client, console: Console)
         console.print_result({"items": [task.result() for task in tasks]}, first)
     elif any(task.exit_code or task.state == "running" for task in tasks):
         for batch in batches:
-            console.print_message(f"All results: {console.prog} operation results {batch}")
+            console.print_message(f"All results: {console.prog} operation show --results {batch}")
     if first.command["name"] == "vm delete" and any(task.error is None for task in tasks):
         remote.print_notes(first, client, console, None)
     return next((task.exit_code for task in tasks if task.exit_code), 0)

@@ -104,9 +104,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It gets the alerts that begin or end from now on. A heartbeat gets none: its URL is called each minute while the cluster has a quorum. `alert channel test` shows whether the channel works.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm alert channel add ops --kind email --to ops@example.com --from cluster@example.com --host smtp.example.com --user cluster --password-file password.txt',
-            'girginosvm alert channel add chat --kind webhook --endpoint-file slack-url.txt --min-severity critical',
-            'girginosvm alert channel add alive --kind heartbeat --endpoint https://monitor.example.com/ping/cluster',
+            'girginosvm alert channel create ops --kind email --to ops@example.com --from cluster@example.com --host smtp.example.com --user cluster --password-file password.txt',
+            'girginosvm alert channel create chat --kind webhook --endpoint-file slack-url.txt --min-severity critical',
+            'girginosvm alert channel create alive --kind heartbeat --endpoint https://monitor.example.com/ping/cluster',
         ],
         'fields': [
             {'name': 'min_severity', 'help': 'Send only alerts of at least this severity.', 'flag': 'min-severity', 'type': 'str', 'choices': ['critical', 'warning'], 'optional': True},
@@ -323,9 +323,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Silenced alerts are still listed. One that outlasts the silence is sent then. The end of an alert whose start was sent is always sent.',
         'positionals': [],
         'examples': [
-            'girginosvm alert silence --node node2 --duration 2h --why "new memory"',
-            'girginosvm alert silence --rule backup-overdue --vm web01 --duration 7d',
-            'girginosvm alert silence --all --duration 30m',
+            'girginosvm alert silence create --node node2 --duration 2h --why "new memory"',
+            'girginosvm alert silence create --rule backup-overdue --vm web01 --duration 7d',
+            'girginosvm alert silence create --all --duration 30m',
         ],
         'fields': [
             {'name': 'duration', 'help': 'How long, such as 2h; at most 90d.', 'flag': 'duration', 'type': 'str', 'former_flag': 'for', 'required': True},
@@ -378,7 +378,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "All nodes then drop and report ARP and neighbour discovery in which another device claims the address. An IPv6 pin also blocks other routers' advertisements. A wrong pin disconnects the bridge, so the gateway is asked first.",
         'positionals': [],
         'examples': [
-            'girginosvm arpguard pin --bridge br-vsw --address 49.12.158.177 --mac aa:bb:cc:dd:ee:ff',
+            'girginosvm net gateway pin --bridge br-vsw --address 49.12.158.177 --mac aa:bb:cc:dd:ee:ff',
         ],
         'fields': [
             {'name': 'bridge', 'help': 'Bridge or name of a network.', 'flag': 'bridge', 'type': 'str', 'ref': 'network', 'required': True},
@@ -415,7 +415,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Do this before the gateway is replaced by another device.',
         'positionals': [],
         'examples': [
-            'girginosvm arpguard unpin --bridge br-vsw --address 49.12.158.177',
+            'girginosvm net gateway pin --undo --bridge br-vsw --address 49.12.158.177',
         ],
         'fields': [
             {'name': 'bridge', 'help': 'Bridge or name of a network.', 'flag': 'bridge', 'type': 'str', 'ref': 'network', 'required': True},
@@ -451,8 +451,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A user is created as NAME@PROVIDER at the first sign-in, and gets the role of the groups anew each time. Only members of a mapped group can sign in. `auth provider test` shows whether the provider works.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm auth provider add sso --kind oidc --server https://id.example.com/realms/staff --client-id girginosvm --client-secret-file secret.txt --map-group vm-admins=admin --map-group support=viewer',
-            'girginosvm auth provider add corp --kind ldap --server ldaps://dc1.example.com --base-dn dc=example,dc=com --bind-dn search@example.com --bind-password-file password.txt --map-group vm-admins=admin',
+            'girginosvm auth provider create sso --kind oidc --server https://id.example.com/realms/staff --client-id girginosvm --client-secret-file secret.txt --map-group vm-admins=admin --map-group support=viewer',
+            'girginosvm auth provider create corp --kind ldap --server ldaps://dc1.example.com --base-dn dc=example,dc=com --bind-dn search@example.com --bind-password-file password.txt --map-group vm-admins=admin',
         ],
         'fields': [
             {'name': 'map', 'help': 'GROUP=ROLE; repeat it for each group. The highest role counts.', 'flag': 'map-group', 'type': 'list', 'item': 'str', 'optional': True, 'former_flag': 'map'},
@@ -609,8 +609,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The second destination gets each intact backup of a VM and each archive of the center that it lacks. The node looks at what is there, so disks can take turns. Only new data is sent, and no guest is read. After a failure, the same command continues.',
         'positionals': ['destination'],
         'examples': [
-            'girginosvm backup copy nas --copy-to s3-prod',
-            'girginosvm backup copy nas --copy-to usb --vm web01',
+            'girginosvm vm backup copy nas --copy-to s3-prod',
+            'girginosvm vm backup copy nas --copy-to usb --vm web01',
         ],
         'fields': [
             {'name': 'destination', 'help': 'Destination, by name or ID.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'required': True},
@@ -630,7 +630,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Backups of VMs, and archives of the center at destinations, whether a user or a policy has deleted them.',
         'positionals': [],
         'examples': [
-            'girginosvm backup deleted list --filter name=web01',
+            'girginosvm vm backup list --deleted --filter name=web01',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -678,8 +678,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It is added only if the connected node can write, read and delete a file there. Then all other nodes try that. A read-only destination is only listed.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm backup destination add nas --kind local --path /mnt/backup',
-            'girginosvm backup destination add s3-prod --kind s3 --bucket backups --region eu-central-1 --access-key AKIAEXAMPLE --secret-key-file secret.txt',
+            'girginosvm backup destination create nas --kind local --path /mnt/backup',
+            'girginosvm backup destination create s3-prod --kind s3 --bucket backups --region eu-central-1 --access-key AKIAEXAMPLE --secret-key-file secret.txt',
         ],
         'fields': [
             {'name': 'path', 'help': 'Directory: of the host, on the server, or in the bucket or drive.', 'flag': 'path', 'type': 'str', 'optional': True},
@@ -820,11 +820,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The file goes to /var/backups, and stays encrypted. It may be the backup of another cluster.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm backup download center-2026-05-18-031500-3fa2.tar.zst --destination s3-prod',
+            'girginosvm cluster backup download center-2026-05-18-031500-3fa2.tar.zst --destination s3-prod',
         ],
         'fields': [
-            {'name': 'name', 'help': 'Name of the archive, as `backup list` shows it.', 'flag': 'name', 'type': 'str', 'required': True},
-            {'name': 'destination', 'help': 'Where the archive is; empty: where `backup list` shows it.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'default': ''},
+            {'name': 'name', 'help': 'Name of the archive, as `cluster backup list` shows it.', 'flag': 'name', 'type': 'str', 'required': True},
+            {'name': 'destination', 'help': 'Where the archive is; empty: where `cluster backup list` shows it.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'default': ''},
             {'name': 'overlapping', 'help': 'Also an archive whose line has run beside an older one, as a rehearsal does.', 'flag': 'overlapping', 'type': 'bool', 'default': False},
         ],
     },
@@ -944,8 +944,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The archives on all nodes and destinations that the cluster knows of. For those of VMs: `vm backup list`.',
         'positionals': [],
         'examples': [
-            'girginosvm-center backup list',
-            'girginosvm-center backup list --destination s3-prod',
+            'girginosvm-center cluster backup list',
+            'girginosvm-center cluster backup list --destination s3-prod',
         ],
         'fields': [
             {'name': 'destination', 'help': 'Look at this destination instead, and show the archives of all clusters there.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'default': ''},
@@ -1069,8 +1069,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It is sent also if all is well, or if nothing was backed up. So a day without it means that something is wrong. Choose a time after the end of your backup windows.',
         'positionals': ['channel'],
         'examples': [
-            'girginosvm backup report set ops --at 07:00',
-            'girginosvm backup report set ops --at off',
+            'girginosvm alert channel set ops --backup-report 07:00',
+            'girginosvm alert channel set ops --backup-report off',
         ],
         'fields': [
             {'name': 'channel', 'help': 'Channel, by name or ID.', 'flag': 'channel', 'type': 'str', 'ref': 'channel', 'required': True},
@@ -1084,11 +1084,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/backup-report',
         'kind': 'query',
         'summary': 'Show what was backed up last night, and what was not',
-        'doc': 'It has the backups, failures, verifications and copies of the last hours, and the VMs that no backup protects now. `backup report set` sends it to an alert channel each day.',
+        'doc': 'It has the backups, failures, verifications and copies of the last hours, and the VMs that no backup protects now. `alert channel set --backup-report` sends it to an alert channel each day.',
         'positionals': [],
         'examples': [
-            'girginosvm backup report show',
-            'girginosvm backup report show --hours 72',
+            'girginosvm vm backup status --report',
+            'girginosvm vm backup status --report --hours 72',
         ],
         'fields': [
             {'name': 'hours', 'help': 'How far it looks back.', 'flag': 'hours', 'type': 'int', 'default': 24},
@@ -1103,10 +1103,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'If several places have an archive of this name, say which one is meant. A backup that still runs is cancelled.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm backup rm center-2026-05-18.tar.zst --node n1',
+            'girginosvm cluster backup delete center-2026-05-18.tar.zst --node n1',
         ],
         'fields': [
-            {'name': 'name', 'help': 'Name of the archive, as `backup list` shows it.', 'flag': 'name', 'type': 'str', 'required': True},
+            {'name': 'name', 'help': 'Name of the archive, as `cluster backup list` shows it.', 'flag': 'name', 'type': 'str', 'required': True},
             {'name': 'destination', 'help': 'Delete the archive on this destination.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'default': ''},
             {'name': 'node', 'help': 'Delete the archive in /var/backups of this node.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'default': ''},
         ],
@@ -1122,8 +1122,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "The archive has the cluster's database, its keys and this node's settings, and no disks of VMs. It is encrypted with the recovery key, and listed once it was read back.",
         'positionals': [],
         'examples': [
-            'girginosvm-center backup run',
-            'girginosvm-center backup run --destination s3-prod',
+            'girginosvm-center cluster backup run',
+            'girginosvm-center cluster backup run --destination s3-prod',
         ],
         'fields': [
             {'name': 'destination', 'help': 'Where the archive goes; empty: /var/backups on this node.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'default': ''},
@@ -1139,8 +1139,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Backups that `vm backup list` lacks are added to it, also those of another cluster if its recovery key was added. A backup that is listed at another destination gets this one as a further place. Backups that the destination no longer has leave the list, or become `damaged` if a policy has made them. Nothing is changed at the destination.',
         'positionals': ['destination'],
         'examples': [
-            'girginosvm backup scan s3-prod',
-            'girginosvm backup scan s3-prod --at 2026-05-18T03:00:00Z',
+            'girginosvm vm backup scan s3-prod',
+            'girginosvm vm backup scan s3-prod --at 2026-05-18T03:00:00Z',
         ],
         'fields': [
             {'name': 'destination', 'help': 'Destination, by name or ID.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'required': True},
@@ -1159,7 +1159,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'positionals': ['name'],
         'examples': [],
         'fields': [
-            {'name': 'name', 'help': 'Name of the archive, as `backup list` shows it.', 'flag': 'name', 'type': 'str', 'required': True},
+            {'name': 'name', 'help': 'Name of the archive, as `cluster backup list` shows it.', 'flag': 'name', 'type': 'str', 'required': True},
         ],
     },
     {
@@ -1182,7 +1182,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Scans, restore tests and the alert end. The destination, its backups and restored VMs stay.',
         'positionals': ['destination'],
         'examples': [
-            'girginosvm backup site rm s3-prod',
+            'girginosvm backup site delete s3-prod',
         ],
         'fields': [
             {'name': 'destination', 'help': 'Destination, by name or ID.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'required': True},
@@ -1195,7 +1195,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/backup-sites/{destination}',
         'kind': 'command',
         'summary': 'Be the second site for a destination of another cluster',
-        'doc': 'The cluster then scans the destination, boots its backups in restore tests, and raises an alert when the copy of a VM is old. `vm backup restore-all --destination` brings all VMs up here. The destination has to be read-only, and the cluster needs its recovery key. What is left out stays as it is; a list replaces the former one.',
+        'doc': 'The cluster then scans the destination, boots its backups in restore tests, and raises an alert when the copy of a VM is old. `vm backup restore --all --destination` brings all VMs up here. The destination has to be read-only, and the cluster needs its recovery key. What is left out stays as it is; a list replaces the former one.',
         'positionals': ['destination'],
         'examples': [
             'girginosvm backup site set s3-prod --map-network public=dr-public --map-pool fast=default',
@@ -1238,8 +1238,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A backup is recent if it is not older than the last window of each policy that selects the VM. A VM without a policy is listed unless it has the tag `no-backup`.',
         'positionals': [],
         'examples': [
-            'girginosvm backup status --filter state=overdue',
-            'girginosvm backup status --with-ok',
+            'girginosvm vm backup status --filter state=overdue',
+            'girginosvm vm backup status --with-ok',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -1260,10 +1260,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It returns to its list with its ID. If a policy has made it, the next run may delete it again: protect it, or correct the policy.',
         'positionals': ['backup'],
         'examples': [
-            'girginosvm backup undelete 5d0c9a1e',
+            'girginosvm vm backup undelete 5d0c9a1e',
         ],
         'fields': [
-            {'name': 'backup', 'help': 'ID in `backup deleted list`, or its first characters.', 'flag': 'backup', 'type': 'str', 'ref': 'deleted-backup', 'required': True},
+            {'name': 'backup', 'help': 'ID in `vm backup list --deleted`, or its first characters.', 'flag': 'backup', 'type': 'str', 'ref': 'deleted-backup', 'required': True},
         ],
         'idempotent': True,
     },
@@ -1273,11 +1273,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/balance/apply',
         'kind': 'command',
         'summary': 'Make a plan, and carry out its moves',
-        'doc': 'The plan is made anew from the present load, and has at most 32 moves. They run in the background as live migrations, two at a time on each node; `balance status` shows them.',
+        'doc': 'The plan is made anew from the present load, and has at most 32 moves. They run in the background as live migrations, two at a time on each node; `cluster balance status` shows them.',
         'positionals': [],
         'examples': [
-            'girginosvm balance apply',
-            'girginosvm balance apply --vm web01',
+            'girginosvm cluster balance apply',
+            'girginosvm cluster balance apply --vm web01',
         ],
         'fields': [
             {'name': 'vms', 'help': 'Only the moves of these VMs; empty: all.', 'flag': 'vm', 'type': 'list', 'item': 'str', 'ref': 'vm', 'separated': True},
@@ -1290,10 +1290,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/balance/cancel',
         'kind': 'command',
         'summary': 'Drop the moves of balancing that have not begun',
-        'doc': 'Their VMs are left out of all plans for an hour. `vm migrate-cancel` ends a migration that runs.',
+        'doc': 'Their VMs are left out of all plans for an hour. `vm migrate --cancel` ends a migration that runs.',
         'positionals': [],
         'examples': [
-            'girginosvm balance cancel',
+            'girginosvm cluster balance cancel',
         ],
         'fields': [],
         'idempotent': True,
@@ -1307,7 +1307,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each move has its reason, the bytes to copy, and the load of both nodes before and after it. VMs move only away from a node that has been short of processor time or memory for minutes, or because a placement rule is broken. Nothing is changed.',
         'positionals': [],
         'examples': [
-            'girginosvm balance plan',
+            'girginosvm cluster balance status --plan',
         ],
         'fields': [],
     },
@@ -1320,8 +1320,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'With `--auto` the cluster makes a plan every minute, and applies it. Settings that are not named stay as they are. Balancing never moves a VM with the tag no-balance.',
         'positionals': [],
         'examples': [
-            'girginosvm balance set --auto',
-            'girginosvm balance set --active-hours 22:00-06:00 --time-zone Europe/Istanbul',
+            'girginosvm cluster balance set --auto',
+            'girginosvm cluster balance set --active-hours 22:00-06:00 --time-zone Europe/Istanbul',
         ],
         'fields': [
             {'name': 'auto', 'help': 'Move VMs without being asked.', 'flag': 'auto', 'type': 'bool', 'optional': True},
@@ -1341,7 +1341,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The moves that wait or run, and the past ones, each with its reason and its result.',
         'positionals': [],
         'examples': [
-            'girginosvm balance status',
+            'girginosvm cluster balance status',
         ],
         'fields': [
             {'name': 'count', 'help': 'How many moves to show.', 'flag': 'limit', 'type': 'int', 'former_flag': 'count', 'default': 40},
@@ -1356,7 +1356,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The certificate is for the names in the public URLs of the centers. The CA opens http://NAME on port 80 to verify them, so that port has to be open from outside; the centers answer there only during an order. Without options, the last order is repeated.',
         'positionals': [],
         'examples': [
-            'girginosvm center certificate acme --email ops@example.net --agree-tos',
+            'girginosvm cluster certificate set --acme --email ops@example.net --agree-tos',
         ],
         'fields': [
             {'name': 'email', 'help': 'E-mail address for messages of the CA. Default: none, or the present one.', 'flag': 'email', 'type': 'str', 'default': ''},
@@ -1376,7 +1376,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "The centers then use certificates of the cluster's CA again, which browsers do not trust unless users import that CA. The private key is deleted on all nodes, and no further certificate is ordered.",
         'positionals': [],
         'examples': [
-            'girginosvm center certificate rm',
+            'girginosvm cluster certificate delete',
         ],
         'fields': [],
         'idempotent': True,
@@ -1392,7 +1392,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Browsers and programs then trust the centers without importing the cluster's CA. All centers get the certificate, which replaces the previous one. Set the new one before it expires.",
         'positionals': [],
         'examples': [
-            'girginosvm center certificate set --cert fullchain.pem --key privkey.pem',
+            'girginosvm cluster certificate set --cert fullchain.pem --key privkey.pem',
         ],
         'fields': [
             {'name': 'cert', 'help': 'Certificate and its chain, PEM, in any order.', 'flag': 'cert', 'type': 'str', 'file': 'cert', 'required': True},
@@ -1420,7 +1420,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Users of this address lose their connection. No data is lost, since every node has all data of the cluster.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm center demote --confirm',
+            'girginosvm cluster center demote --confirm',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node. Default: the connected node.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'default': ''},
@@ -1439,7 +1439,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Such a node is called a center; a cluster can have several. With --admin-password, this also creates the administrator, or sets the password of an existing one.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm center promote --bind 0.0.0.0:1997 --public-url https://center.example.net:1997',
+            'girginosvm cluster center promote --bind 0.0.0.0:1997 --public-url https://center.example.net:1997',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node. Default: the connected node.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'default': ''},
@@ -1470,10 +1470,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The line no longer counts as open, and shows who has dismissed it and why. Give the reason with `--why`, or in the header `X-Why`. Alerts and the other checks of `doctor` stay as they are.',
         'positionals': ['line'],
         'examples': [
-            'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
+            'girginosvm cluster checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `status --checklist` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1486,10 +1486,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A line that is not dismissed stays as it is.',
         'positionals': ['line'],
         'examples': [
-            'girginosvm checklist restore alerts',
+            'girginosvm cluster checklist dismiss --undo alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `status --checklist` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1502,8 +1502,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It covers backups, the recovery key, restore tests, alerts, failover, second factors and the acceptance test. Without a VM, it begins with image, network and first VM. `doctor` and Overview show the same list.',
         'positionals': [],
         'examples': [
-            'girginosvm checklist show',
-            'girginosvm checklist show -f json',
+            'girginosvm status --checklist',
+            'girginosvm status --checklist -f json',
         ],
         'fields': [],
     },
@@ -1516,7 +1516,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The nodes delete their tunnels and keys; an unreachable one does so when it returns. No guest stops; a replicated VM may be unprotected for a few seconds.',
         'positionals': [],
         'examples': [
-            'girginosvm cluster encryption off',
+            'girginosvm cluster encryption set --no-enabled',
         ],
         'fields': [
             {'name': 'force', 'help': 'Skip the safety checks. A replicated VM may then pause or fail over.', 'flag': 'force', 'type': 'bool', 'default': False},
@@ -1532,7 +1532,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The nodes set up WireGuard (UDP ports 7789 and 7790) and test it. If a test fails, nothing changes. Otherwise they drop clear text from then on. No guest stops; a replicated VM may be unprotected for a few seconds.',
         'positionals': [],
         'examples': [
-            'girginosvm cluster encryption on',
+            'girginosvm cluster encryption set --enabled',
         ],
         'fields': [],
         'idempotent': True,
@@ -1546,8 +1546,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each node reads the state of its kernel now, and sends test packets through its tunnels. A witness has none.',
         'positionals': [],
         'examples': [
-            'girginosvm cluster encryption status',
-            'girginosvm cluster encryption status --node h2',
+            'girginosvm status --encryption',
+            'girginosvm status --encryption --node h2',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node, by name or ID; empty: all.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
@@ -1626,7 +1626,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Nodes, pools, networks and destinations get numbers. Addresses, paths and the names of servers are replaced.',
         'positionals': [],
         'examples': [
-            'girginosvm cluster selftest report',
+            'girginosvm cluster selftest show --anonymous',
         ],
         'fields': [],
     },
@@ -1669,8 +1669,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It holds for each migration, also in a maintenance or an upgrade of hosts, and for saved memory. A guest that uses such a feature crashes on a node that lacks it. `vm migrate --ignore-cpu-features` is for a single VM.',
         'positionals': [],
         'examples': [
-            'girginosvm cpu-model ignore --feature mpx,pku',
-            'girginosvm cpu-model ignore --feature ""',
+            'girginosvm cluster cpu-model set --ignore-feature mpx,pku',
+            'girginosvm cluster cpu-model set --ignore-feature ""',
         ],
         'fields': [
             {'name': 'features', 'help': 'Features as a refusal names them, instead of the present ones; "": none.', 'flag': 'feature', 'type': 'list', 'item': 'str', 'separated': True, 'required': True},
@@ -1709,10 +1709,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'With a model that all nodes offer, VMs can move between hosts of different generations. Existing VMs keep their model; `vm set --cpu-model default` gives this one to a VM.',
         'positionals': ['cpu_model'],
         'examples': [
-            'girginosvm cpu-model set Skylake-Server-v5',
+            'girginosvm cluster cpu-model set Skylake-Server-v5',
         ],
         'fields': [
-            {'name': 'cpu_model', 'help': 'CPU model, as `cpu-model list` shows it, or host.', 'flag': 'cpu-model', 'type': 'str', 'required': True},
+            {'name': 'cpu_model', 'help': 'CPU model, as `node list --cpu-models` shows it, or host.', 'flag': 'cpu-model', 'type': 'str', 'required': True},
         ],
         'idempotent': True,
     },
@@ -1736,7 +1736,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Each VM counts for as long as it was the customer's, also if it has been deleted. Only maintenance and failures lower the percentage. CSV has the interruptions.",
         'positionals': ['customer'],
         'examples': [
-            'girginosvm customer availability acme --month 2027-01 --format csv',
+            'girginosvm customer show --availability acme --month 2027-01 --format csv',
         ],
         'fields': [
             {'name': 'customer', 'help': 'Customer, by name, ID or external:ID.', 'flag': 'customer', 'type': 'str', 'ref': 'customer', 'required': True},
@@ -1771,11 +1771,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/customers/{customer}/end',
         'kind': 'command',
         'summary': 'Delete a customer with all its VMs and data',
-        'doc': 'Its tenants lose their access, and its usage ends, at once. Its VMs are powered off and deleted with their disks, and so are its retained disks, backups and VPCs. This cannot be undone, but `backup undelete` works as usual. What is protected, or on an unreachable node, is deleted later; the customer stays until then. You can repeat it.',
+        'doc': 'Its tenants lose their access, and its usage ends, at once. Its VMs are powered off and deleted with their disks, and so are its retained disks, backups and VPCs. This cannot be undone, but `vm backup undelete` works as usual. What is protected, or on an unreachable node, is deleted later; the customer stays until then. You can repeat it.',
         'positionals': ['customer'],
         'examples': [
-            'girginosvm customer end acme --dry-run',
-            'girginosvm customer end external:7 --no-wait',
+            'girginosvm customer delete --with-data acme --dry-run',
+            'girginosvm customer delete --with-data external:7 --no-wait',
         ],
         'fields': [
             {'name': 'customer', 'help': 'Customer, by name, ID or external:ID.', 'flag': 'customer', 'type': 'str', 'ref': 'customer', 'required': True},
@@ -1794,8 +1794,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It also applies to the e-mails that wait. Tenants can choose it in the portal, too.',
         'positionals': ['customer', 'language'],
         'examples': [
-            'girginosvm customer language set acme tr',
-            'girginosvm customer language set acme en --user ada@acme.io',
+            'girginosvm customer set acme --language tr',
+            'girginosvm customer set acme --language en --user ada@acme.io',
         ],
         'fields': [
             {'name': 'customer', 'help': 'Customer, by name, ID or external:ID.', 'flag': 'customer', 'type': 'str', 'ref': 'customer', 'required': True},
@@ -1810,7 +1810,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/customers/{customer}/language',
         'kind': 'query',
         'summary': 'Show the languages of the e-mails to a customer and to its users',
-        'doc': 'A user without a choice has the language of the customer, and a customer that of `portal mail set`.',
+        'doc': 'A user without a choice has the language of the customer, and a customer that of `portal set --mail`.',
         'positionals': ['customer'],
         'examples': [],
         'fields': [
@@ -1938,7 +1938,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/customers/{customer}/suspend',
         'kind': 'command',
         'summary': 'Shut all VMs of a customer down and keep them off',
-        'doc': 'Each of its VMs is suspended as by `vm suspend`, also one that it gets later. Its tenants can only read, also the reason (`--why`).',
+        'doc': 'Each of its VMs is suspended as by `vm billing suspend`, also one that it gets later. Its tenants can only read, also the reason (`--why`).',
         'positionals': ['customer'],
         'examples': [
             'girginosvm customer suspend acme --why "invoice 1042 is overdue"',
@@ -1971,7 +1971,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The user signs in to the tenant portal. Without a password, the answer has a link with which the user chooses one. If e-mail to customers is on, the user also gets an invitation by e-mail.',
         'positionals': ['customer'],
         'examples': [
-            'girginosvm customer user add acme --email ada@acme.io --role owner',
+            'girginosvm customer user create acme --email ada@acme.io --role owner',
         ],
         'fields': [
             {'name': 'customer', 'help': 'Customer, by name, ID or external:ID.', 'flag': 'customer', 'type': 'str', 'ref': 'customer', 'required': True},
@@ -2061,8 +2061,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Ports have any name, and one cable. `dcim impact` follows network and power cables, but no management cables.',
         'positionals': ['a', 'b'],
         'examples': [
-            'girginosvm dcim cable add h1:eth0 sw1:12',
-            'girginosvm dcim cable add h1:psu1 pdu-a:3',
+            'girginosvm dcim cable create h1:eth0 sw1:12',
+            'girginosvm dcim cable create h1:psu1 pdu-a:3',
         ],
         'fields': [
             {'name': 'a', 'help': 'One end, as DEVICE:PORT.', 'flag': 'a', 'type': 'str', 'required': True},
@@ -2103,7 +2103,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Both of its ports are free afterwards.',
         'positionals': ['cable'],
         'examples': [
-            'girginosvm dcim cable rm h1:eth0',
+            'girginosvm dcim cable delete h1:eth0',
         ],
         'fields': [
             {'name': 'cable', 'help': 'Cable, by one of its ends or its ID.', 'flag': 'cable', 'type': 'str', 'ref': 'cable', 'required': True},
@@ -2150,12 +2150,12 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/dcim/devices',
         'kind': 'command',
         'summary': 'Add a device to a rack',
-        'doc': 'A node gets the failure domain `site/rack`, unless `node domain` has set one. If votes would then move to other nodes, the command says so and needs `--move-votes`.',
+        'doc': 'A node gets the failure domain `site/rack`, unless `node set --domain` has set one. If votes would then move to other nodes, the command says so and needs `--move-votes`.',
         'positionals': [],
         'examples': [
-            'girginosvm dcim device add --rack R03 --unit 12 --height 2 --node h1',
-            'girginosvm dcim device add --rack R03 --unit 47 --name sw1 --kind switch --face rear',
-            'girginosvm dcim device add --rack R03 --name pdu-a --kind power-strip',
+            'girginosvm dcim device create --rack R03 --unit 12 --height 2 --node h1',
+            'girginosvm dcim device create --rack R03 --unit 47 --name sw1 --kind switch --face rear',
+            'girginosvm dcim device create --rack R03 --name pdu-a --kind power-strip',
         ],
         'fields': [
             {'name': 'rack', 'help': 'Rack, by name, site/name or ID.', 'flag': 'rack', 'type': 'str', 'ref': 'rack', 'required': True},
@@ -2278,7 +2278,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Its name is unique in its site. A room or a row exists as long as a rack names it.',
         'positionals': [],
         'examples': [
-            'girginosvm dcim rack add --site dc1 --row r1 --name R03 --units 47',
+            'girginosvm dcim rack create --site dc1 --row r1 --name R03 --units 47',
         ],
         'fields': [
             {'name': 'site', 'help': 'Name of the site; it is added if it is new.', 'flag': 'site', 'type': 'str', 'required': True},
@@ -2368,10 +2368,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/dcim/sites',
         'kind': 'command',
         'summary': 'Add a site',
-        'doc': 'A site is a data center or a server room. `dcim rack add` also adds one, if its name is new.',
+        'doc': 'A site is a data center or a server room. `dcim rack create` also adds one, if its name is new.',
         'positionals': [],
         'examples': [
-            'girginosvm dcim site add --name dc1 --postal-address "Esenyurt, İstanbul"',
+            'girginosvm dcim site create --name dc1 --postal-address "Esenyurt, İstanbul"',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name; its case does not matter in commands.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -2455,8 +2455,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each with its IOMMU group, its VM, or the reason why no VM can have it. Nodes look once a minute. For the equipment in racks, see `dcim device list`.',
         'positionals': [],
         'examples': [
-            'girginosvm device list --node h1',
-            'girginosvm device list --filter state=free',
+            'girginosvm node list --devices --node h1',
+            'girginosvm node list --devices --filter state=free',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -2477,8 +2477,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'VMs and plans ask for a device by this name, and get any free one on their node. Devices that a host uses are left out. Several mappings may have the same devices, such as virtual functions for different networks.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm device mapping create gpu --product-id 10de:2235',
-            'girginosvm device mapping create fast --product-id 8086:10ca --network vlan20 --host-device h1/0000:01:00.0',
+            'girginosvm node device mapping create gpu --product-id 10de:2235',
+            'girginosvm node device mapping create fast --product-id 8086:10ca --network vlan20 --host-device h1/0000:01:00.0',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name of the mapping.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -2494,7 +2494,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/device-mappings',
         'kind': 'query',
         'summary': 'List the names under which VMs get devices',
-        'doc': '`device list --filter mappings=NAME` shows the devices of one.',
+        'doc': '`node list --devices --filter mappings=NAME` shows the devices of one.',
         'positionals': [],
         'examples': [],
         'fields': [
@@ -2529,7 +2529,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A device that is booked for a VM cannot be left out. For another ID or network, create another mapping.',
         'positionals': ['mapping'],
         'examples': [
-            'girginosvm device mapping set gpu --host-device h1,h2/0000:41:00.0',
+            'girginosvm node device mapping set gpu --host-device h1,h2/0000:41:00.0',
         ],
         'fields': [
             {'name': 'mapping', 'help': 'Name of the mapping.', 'flag': 'mapping', 'type': 'str', 'ref': 'device-mapping', 'required': True},
@@ -2562,7 +2562,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from its network and the other node. Otherwise the VM can run twice. The VM starts from the other copy, which has every write that was confirmed to the guest while both copies were connected. A VM that was stopped stays off. When the failed host is back, its copy is brought up to date.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm drbd promote web01',
+            'girginosvm vm recover --from-replica web01',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -2578,11 +2578,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/replicas/reconnect',
         'kind': 'command',
         'summary': 'Attach and connect the copies of replicated disks again',
-        'doc': 'Run it after the repair of a disk whose copy DRBD has detached. Nodes connect by themselves after a failure or a reboot. Only if both copies were written separately (a split brain), you have to decide which one is overwritten; `drbd status` shows what each of them has. Copies that are connected and up to date stay as they are. The answer is the number of replicated VMs whose nodes were asked; `drbd status` shows the result.',
+        'doc': 'Run it after the repair of a disk whose copy DRBD has detached. Nodes connect by themselves after a failure or a reboot. Only if both copies were written separately (a split brain), you have to decide which one is overwritten; `ha status --replicas` shows what each of them has. Copies that are connected and up to date stay as they are. The answer is the number of replicated VMs whose nodes were asked; `ha status --replicas` shows the result.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm drbd recover',
-            'girginosvm drbd recover web01 --discard node1',
+            'girginosvm ha repair',
+            'girginosvm ha repair web01 --discard node1',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM; empty: all.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'default': ''},
@@ -2600,8 +2600,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each VM that was prepared for high availability has its disks on two nodes. It can run on either of them as long as that copy is up to date.',
         'positionals': [],
         'examples': [
-            'girginosvm drbd status',
-            'girginosvm drbd status --filter vm=web01',
+            'girginosvm ha status --replicas',
+            'girginosvm ha status --replicas --filter vm=web01',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -2656,7 +2656,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Every node passes it on. Each download is an event. After an error the response is shorter than announced.',
         'positionals': ['export'],
         'examples': [
-            'girginosvm export download 0192f3a1 --output web-01.ova',
+            'girginosvm vm exports download 0192f3a1 --output web-01.ova',
         ],
         'fields': [
             {'name': 'export', 'help': 'ID of the export, or its first characters.', 'flag': 'export', 'type': 'str', 'ref': 'export', 'required': True},
@@ -2716,7 +2716,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The guest can then connect to the ports of the panel and API, and needs a token like any other client. The ports between nodes stay closed.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm fw api allow billing01',
+            'girginosvm fw set --allow-api billing01',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -2761,7 +2761,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/firewall/apply',
         'kind': 'command',
         'summary': 'Write the firewall rules of a VM again',
-        'doc': 'Waits until they are in force, and sets their counters to 0. `fw set` and `fw preset` do not need it.',
+        'doc': 'Waits until they are in force, and sets their counters to 0. `fw set` and `fw set --preset` do not need it.',
         'positionals': ['vm'],
         'examples': [
             'girginosvm fw apply web01 --end-connections',
@@ -2795,8 +2795,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Tenants cannot change these rules. Without options, they apply to all customers. The options replace those that were given before. Open connections stay open.',
         'positionals': ['group'],
         'examples': [
-            'girginosvm fw group enforce no-smtp',
-            'girginosvm fw group enforce no-smtp --exclude acme',
+            'girginosvm fw group set --enforce no-smtp',
+            'girginosvm fw group set --enforce no-smtp --exclude acme',
         ],
         'fields': [
             {'name': 'group', 'help': 'Security group, by name or ID.', 'flag': 'group', 'type': 'str', 'ref': 'group', 'required': True},
@@ -2891,7 +2891,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Incoming TCP ports: `web` 80 and 443, `db` 3306 and 5432 from the VM's own network, `ssh-only` 22, `locked` none. `open` removes the firewall. The VM's own connections always work. It leaves its security groups.",
         'positionals': ['vm'],
         'examples': [
-            'girginosvm fw preset web01 --name web',
+            'girginosvm fw set web01 --preset web',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -2963,7 +2963,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/ha/arm',
         'kind': 'command',
         'summary': 'Switch automatic failover on',
-        'doc': "When a host fails, its prepared VMs (`ha prepare`) start on their standby node, whether their disks are replicated or on Ceph or NFS. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness. The VMs start within seconds of the failure, on NFS only after the server's lease time, and their guests then have to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host that is cut off for a second has its VMs restarted. The cluster waits longer for a day after each such gap; this command ends that.",
+        'doc': "When a host fails, its prepared VMs (`ha protect`) start on their standby node, whether their disks are replicated or on Ceph or NFS. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness. The VMs start within seconds of the failure, on NFS only after the server's lease time, and their guests then have to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host that is cut off for a second has its VMs restarted. The cluster waits longer for a day after each such gap; this command ends that.",
         'positionals': [],
         'examples': [
             'girginosvm ha arm',
@@ -3020,7 +3020,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/failback',
         'kind': 'command',
         'summary': 'Migrate VMs back to the node that they have failed over from',
-        'doc': 'They keep running, and move a few at a time, each when its copy on the node is up to date and the node can take it. `node evacuation` shows those that are still away, and why. `ha status -f yaml` has the former node of each VM.',
+        'doc': 'They keep running, and move a few at a time, each when its copy on the node is up to date and the node can take it. `node maintenance status` shows those that are still away, and why. `ha status -f yaml` has the former node of each VM.',
         'positionals': ['node'],
         'examples': [
             'girginosvm ha failback node1',
@@ -3036,7 +3036,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/admin/ha/vm/flaps',
         'kind': 'query',
         'summary': 'List the VMs that have failed over or were reset in the last hour, or are on hold',
-        'doc': 'A VM that fails over too often, or whose guest hangs too often, is put on hold. `ha unflap` ends that.',
+        'doc': 'A VM that fails over too often, or whose guest hangs too often, is put on hold. `ha set --end-hold` ends that.',
         'positionals': [],
         'examples': [],
         'fields': [
@@ -3057,8 +3057,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Also the decisions to do nothing. JSON and YAML have facts and timelines. The last 10,000 are kept.',
         'positionals': [],
         'examples': [
-            'girginosvm ha history --limit 200',
-            'girginosvm ha history --filter vm=web01 -f yaml',
+            'girginosvm ha status --history --limit 200',
+            'girginosvm ha status --history --filter vm=web01 -f yaml',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -3075,7 +3075,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/ha/outages',
         'kind': 'query',
         'summary': 'List what the failure of each node and failure domain would do, the worst first',
-        'doc': 'A lost quorum is the worst, then the most VMs that stay down, then the most that restart. `ha drill --node` and `ha drill --domain` name the VMs.',
+        'doc': 'A lost quorum is the worst, then the most VMs that stay down, then the most that restart. `ha what-if --node` and `ha what-if --domain` name the VMs.',
         'positionals': [],
         'examples': [],
         'fields': [],
@@ -3100,11 +3100,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/replicas',
         'kind': 'command',
         'summary': 'Replicate the disks of a VM to a second node',
-        'doc': "Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by itself after `ha arm`, otherwise with `drbd promote`. A running VM keeps running meanwhile, and pauses for a moment at the end. For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old one is deleted only then. A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails. The command is refused if no node fits now. `vm set VM --protect` waits for a node instead.",
+        'doc': "Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by itself after `ha arm`, otherwise with `vm recover --from-replica`. A running VM keeps running meanwhile, and pauses for a moment at the end. For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old one is deleted only then. A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails. The command is refused if no node fits now. `vm set VM --protect` waits for a node instead.",
         'positionals': ['vm'],
         'examples': [
-            'girginosvm ha prepare web01',
-            'girginosvm ha prepare web01 --node node2',
+            'girginosvm ha protect web01',
+            'girginosvm ha protect web01 --node node2',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -3137,11 +3137,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/ha/promote',
         'kind': 'command',
         'summary': 'Run a prepared VM on another node, because its own has failed',
-        'doc': "MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from the VM's networks. Otherwise two hosts can answer for its addresses. On a shared pool the VM has all its writes, and starts when the old host can no longer write there. With replicated disks this is `drbd promote`. A VM that was stopped stays off.",
+        'doc': "MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from the VM's networks. Otherwise two hosts can answer for its addresses. On a shared pool the VM has all its writes, and starts when the old host can no longer write there. With replicated disks this is `vm recover --from-replica`. A VM that was stopped stays off.",
         'positionals': ['vm'],
         'examples': [
-            'girginosvm ha promote web01',
-            'girginosvm ha promote web01 --node node4',
+            'girginosvm vm recover --failover web01',
+            'girginosvm vm recover --failover web01 --node node4',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -3175,7 +3175,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/ha/reserve',
         'kind': 'command',
         'summary': 'Choose for which failure the standby nodes keep memory free',
-        'doc': 'New, larger and migrating VMs cannot take this memory; a failover uses it. No VM is moved or stopped for it, so a node may lack a part of its reserve: `ha reserve list` shows that.',
+        'doc': 'New, larger and migrating VMs cannot take this memory; a failover uses it. No VM is moved or stopped for it, so a node may lack a part of its reserve: `ha status --reserves` shows that.',
         'positionals': ['scope'],
         'examples': [
             'girginosvm ha reserve set domain',
@@ -3191,7 +3191,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/ha/resume',
         'kind': 'command',
         'summary': 'Resume automatic failover for a VM',
-        'doc': 'Ends `ha pause`.',
+        'doc': 'Ends `ha set --pause`.',
         'positionals': ['vm'],
         'examples': [],
         'fields': [
@@ -3205,7 +3205,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/ha/screenshot',
         'kind': 'query',
         'summary': 'Get the screen of a hung guest from before its last reset',
-        'doc': 'The command line writes a PNG image to the standard output: `girginosvm ha screenshot web01 > web01.png`.',
+        'doc': 'The command line writes a PNG image to the standard output: `girginosvm ha explain --screenshot web01 > web01.png`.',
         'positionals': ['vm'],
         'examples': [],
         'fields': [
@@ -3218,7 +3218,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/ha/priority',
         'kind': 'command',
         'summary': 'Change the settings of a VM for high availability',
-        'doc': 'Settings that are not given stay as they are. If the standby node lacks the memory for all VMs of a failed host, those with a lower priority stay off. `--probe` and `--watchdog` are for any VM, also without `ha prepare` and `ha arm`.',
+        'doc': 'Settings that are not given stay as they are. If the standby node lacks the memory for all VMs of a failed host, those with a lower priority stay off. `--probe` and `--watchdog` are for any VM, also without `ha protect` and `ha arm`.',
         'positionals': ['vm'],
         'examples': [
             'girginosvm ha set db01 --priority 10',
@@ -3262,7 +3262,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The settings of the cluster, the number of protected VMs, and the failovers of a period.',
         'positionals': [],
         'examples': [
-            'girginosvm ha summary --last 1h',
+            'girginosvm ha status --summary --last 1h',
         ],
         'fields': [
             {'name': 'window', 'help': 'The period up to now, such as 30m, 1h or 7d.', 'flag': 'last', 'type': 'str', 'former_flag': 'window', 'default': '24h'},
@@ -3274,10 +3274,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/drills',
         'kind': 'command',
         'summary': 'Run a drill of a prepared VM now, and record its result',
-        'doc': "`check` tests the conditions of a failover. `boot` starts a snapshot of the standby node's copy without network, and waits for its guest agent. `switch` migrates the VM to the standby node and back. `compare` reads both copies. The VM keeps running. `ha status` shows the results, and `schedule add --action drill` repeats a drill. On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare.",
+        'doc': "`check` tests the conditions of a failover. `boot` starts a snapshot of the standby node's copy without network, and waits for its guest agent. `switch` migrates the VM to the standby node and back. `compare` reads both copies. The VM keeps running. `ha status` shows the results, and `vm schedule create --action drill` repeats a drill. On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare.",
         'positionals': ['vm'],
         'examples': [
-            'girginosvm ha test web01 --depth boot',
+            'girginosvm ha drill --run web01 --depth boot',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -3405,7 +3405,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/images/pull',
         'kind': 'command',
         'summary': 'Download an image from the mirror, or from its distribution',
-        'doc': "The image is looked up in the mirror's signed catalogue and downloaded by the node that gets this request. Other nodes copy it when they need it. Without a mirror, administrators get the distribution's own cloud image; see `image distribution list`. A later pull then adds the newer image under the name, and the old one stays for its VMs.",
+        'doc': "The image is looked up in the mirror's signed catalogue and downloaded by the node that gets this request. Other nodes copy it when they need it. Without a mirror, administrators get the distribution's own cloud image; see `image list --distributions`. A later pull then adds the newer image under the name, and the old one stays for its VMs.",
         'positionals': ['name'],
         'examples': [
             'girginosvm image pull almalinux-10',
@@ -3427,7 +3427,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'All nodes delete their copy of the file. VMs and retained disks that are full clones are not affected.',
         'positionals': ['image'],
         'examples': [
-            'girginosvm image rm debian-12',
+            'girginosvm image delete debian-12',
         ],
         'fields': [
             {'name': 'image', 'help': 'Image, by name or ID.', 'flag': 'image', 'type': 'str', 'ref': 'image', 'required': True},
@@ -3498,8 +3498,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'An incident lasts while a node, the quorum or a storage pool is lost. This command changes nothing, and also works without a quorum: it then asks this host and the members that still answer. A VM of which no host can tell is `unknown`, with its last known state. For a day after an incident, it says what remains to be done.',
         'positionals': [],
         'examples': [
-            'girginosvm incident',
-            'girginosvm incident --limit 1000 -f json',
+            'girginosvm status --incident',
+            'girginosvm status --incident --limit 1000 -f json',
         ],
         'fields': [
             {'name': 'limit', 'help': 'How many VMs to list, the worst first. The counts have all.', 'flag': 'limit', 'type': 'int', 'default': 100},
@@ -3538,7 +3538,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Also deleted VMs, for as long as events are kept. An IPv6 address finds the VM that had its /64.',
         'positionals': ['address'],
         'examples': [
-            'girginosvm ipam history 203.0.113.7 --at 2026-05-18T14:30+03:00',
+            'girginosvm net address list --history 203.0.113.7 --at 2026-05-18T14:30+03:00',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -3590,10 +3590,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/leases/repair',
         'kind': 'command',
         'summary': 'Correct the list of assigned and reserved addresses',
-        'doc': 'Like `ipam sync`. It also restores missing leases, and releases what `ipam sync` has reserved for devices that are gone, if all nodes answer. No VM loses an address.',
+        'doc': 'Like `net address sync`. It also restores missing leases, and releases what `net address sync` has reserved for devices that are gone, if all nodes answer. No VM loses an address.',
         'positionals': [],
         'examples': [
-            'girginosvm ipam repair --dry-run',
+            'girginosvm net address repair --dry-run',
         ],
         'fields': [
             {'name': 'network', 'help': 'Only this network.', 'flag': 'network', 'type': 'str', 'ref': 'network', 'default': ''},
@@ -3607,7 +3607,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/reservations',
         'kind': 'query',
         'summary': 'List reserved addresses',
-        'doc': 'No new VM gets them. `ipam reserve` and `ipam sync` add them.',
+        'doc': 'No new VM gets them. `net address reserve` and `net address sync` add them.',
         'positionals': [],
         'examples': [],
         'fields': [
@@ -3625,10 +3625,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/networks/{network}/reserve',
         'kind': 'command',
         'summary': 'Keep an address from being assigned',
-        'doc': 'It stays reserved until `ipam release`.',
+        'doc': 'It stays reserved until `net address release`.',
         'positionals': ['network', 'address'],
         'examples': [
-            'girginosvm ipam reserve servers 192.0.2.150 --notes printer',
+            'girginosvm net address reserve servers 192.0.2.150 --notes printer',
         ],
         'fields': [
             {'name': 'network', 'help': 'Network, by name, bridge or ID.', 'flag': 'network', 'type': 'str', 'ref': 'network', 'required': True},
@@ -3643,7 +3643,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/leases/sync',
         'kind': 'command',
         'summary': 'Reserve the addresses that other VMs and devices use',
-        'doc': 'All nodes ask the guest agents of their VMs, also of unmanaged ones. Bridged networks are scanned with ARP: the first 1,024 addresses of each range. Other differences are listed, for `ipam repair`.',
+        'doc': 'All nodes ask the guest agents of their VMs, also of unmanaged ones. Bridged networks are scanned with ARP: the first 1,024 addresses of each range. Other differences are listed, for `net address repair`.',
         'positionals': [],
         'examples': [],
         'fields': [
@@ -3658,11 +3658,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/membership/drain',
         'kind': 'command',
         'summary': 'Prepare a node for shutdown: move its VMs, its vote and the leader role to other nodes',
-        'doc': 'Its VMs move to other nodes, a few at a time, and return after `membership undrain`. `node evacuation` shows which are still there, and why. Until then the node stays a member and gets no new VMs.',
+        'doc': 'Its VMs move to other nodes, a few at a time, and return after `node maintenance off --drain`. `node maintenance status` shows which are still there, and why. Until then the node stays a member and gets no new VMs.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm membership drain',
-            'girginosvm membership drain n3',
+            'girginosvm node maintenance on --drain',
+            'girginosvm node maintenance on --drain n3',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node. Default: the connected node.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'default': ''},
@@ -3676,14 +3676,14 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/membership/join',
         'kind': 'command',
         'summary': 'Join this node to a cluster',
-        'doc': "The cluster takes over the node's VMs, disks and images, and running VMs keep running. The node's own users, API tokens and event log are not taken over: they stay in an archive on the node. First create a join token on a node of the cluster: `membership token create`.",
+        'doc': "The cluster takes over the node's VMs, disks and images, and running VMs keep running. The node's own users, API tokens and event log are not taken over: they stay in an archive on the node. First create a join token on a node of the cluster: `cluster token create`.",
         'positionals': [],
         'examples': [
-            'girginosvm membership join --center https://192.0.2.10:1997 --token-file - <<< ops-...',
+            'girginosvm cluster join --center https://192.0.2.10:1997 --token-file - <<< ops-...',
         ],
         'fields': [
             {'name': 'center', 'help': 'Address of any node of the cluster: https://HOST:PORT.', 'flag': 'center', 'type': 'str', 'required': True},
-            {'name': 'token', 'help': 'Join token, from `membership token create`.', 'flag': 'token', 'type': 'str', 'sensitive': True, 'required': True},
+            {'name': 'token', 'help': 'Join token, from `cluster token create`.', 'flag': 'token', 'type': 'str', 'sensitive': True, 'required': True},
             {'name': 'confirm', 'help': 'Needed if the node has VMs or images, which the cluster takes over.', 'flag': 'confirm', 'type': 'bool', 'default': False},
             {'name': 'rehearse', 'help': 'Change nothing; show what the cluster would take over, and conflicts.', 'flag': 'dry-run', 'type': 'bool', 'former_flag': 'rehearse', 'default': False},
         ],
@@ -3697,7 +3697,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Only a voting node can lead. A node with the preference `last` leads only when no other node can. The leader changes at once, without failed requests.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm membership lead n1 --order first',
+            'girginosvm node set n1 --leader first',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node. Default: the connected node.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'default': ''},
@@ -3711,10 +3711,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/membership/leave',
         'kind': 'command',
         'summary': 'Remove this node from its cluster',
-        'doc': 'The node becomes a new cluster of its own; its previous data is kept in an archive. Delete its VMs first. If the other nodes have already removed this node, it can leave with VMs: they keep running, but unmanaged. Use `membership join` instead to keep them managed.',
+        'doc': 'The node becomes a new cluster of its own; its previous data is kept in an archive. Delete its VMs first. If the other nodes have already removed this node, it can leave with VMs: they keep running, but unmanaged. Use `cluster join` instead to keep them managed.',
         'positionals': [],
         'examples': [
-            'girginosvm membership leave --confirm',
+            'girginosvm cluster leave --confirm',
         ],
         'fields': [
             {'name': 'confirm', 'help': 'Confirm that the node leaves.', 'flag': 'confirm', 'type': 'bool', 'default': False},
@@ -3731,8 +3731,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The node loses its vote, and a CA rotation invalidates its keys. The host can join again later, as a new member. A node with VMs is removed only with `--lost`, which deletes these VMs from the cluster, too: use it only if the host is switched off for good. A VM whose disks are all on Ceph or NFS moves to another node instead, and stays off. After a recovery of the cluster, this also deletes the data of lost nodes.',
         'positionals': ['member'],
         'examples': [
-            'girginosvm membership remove n3',
-            'girginosvm membership remove n3 --lost --dry-run',
+            'girginosvm cluster remove n3',
+            'girginosvm cluster remove n3 --lost --dry-run',
         ],
         'fields': [
             {'name': 'member', 'help': 'Node to remove.', 'flag': 'member', 'type': 'str', 'ref': 'member', 'required': True},
@@ -3762,7 +3762,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The token is shown only once, together with the command for the node that joins. A witness joins with such a token, too.',
         'positionals': [],
         'examples': [
-            'girginosvm membership token create',
+            'girginosvm cluster token create',
         ],
         'fields': [],
         'idempotent': True,
@@ -3791,13 +3791,13 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/membership/tokens/{token}',
         'kind': 'command',
         'summary': 'Revoke a join token',
-        'doc': 'No node can join with the token any more. A node that has joined with it stays a member; to remove it, use `membership remove`.',
+        'doc': 'No node can join with the token any more. A node that has joined with it stays a member; to remove it, use `cluster remove`.',
         'positionals': ['token'],
         'examples': [
-            'girginosvm membership token revoke 3f9a1c20d4e7',
+            'girginosvm cluster token delete 3f9a1c20d4e7',
         ],
         'fields': [
-            {'name': 'token', 'help': 'ID of the token, from `membership token list`.', 'flag': 'token', 'type': 'str', 'ref': 'join-token', 'required': True},
+            {'name': 'token', 'help': 'ID of the token, from `cluster token list`.', 'flag': 'token', 'type': 'str', 'ref': 'join-token', 'required': True},
         ],
         'idempotent': True,
     },
@@ -3824,7 +3824,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'They are a part of the event log, and are kept as long as other events.',
         'positionals': [],
         'examples': [
-            'girginosvm module audit --limit 50',
+            'girginosvm cluster module list --history --limit 50',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -3844,7 +3844,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It then refuses new objects. A module that has objects cannot be disabled.',
         'positionals': ['module'],
         'examples': [
-            'girginosvm module disable vpc',
+            'girginosvm cluster module set --no-enabled vpc',
         ],
         'fields': [
             {'name': 'module', 'help': 'The module: ha-vm, live-migrate, ipam, dcim, vpc, converter.', 'flag': 'module', 'type': 'str', 'ref': 'module', 'required': True},
@@ -3860,7 +3860,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'All modules are enabled at first.',
         'positionals': ['module'],
         'examples': [
-            'girginosvm module enable ha-vm',
+            'girginosvm cluster module set --enabled ha-vm',
         ],
         'fields': [
             {'name': 'module', 'help': 'The module: ha-vm, live-migrate, ipam, dcim, vpc, converter.', 'flag': 'module', 'type': 'str', 'ref': 'module', 'required': True},
@@ -3888,7 +3888,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Modules without a licence work for 30 more days. Licences that were signed with another key are removed.',
         'positionals': [],
         'examples': [
-            'girginosvm module key set --file vendor.pub',
+            'girginosvm cluster module key set --file vendor.pub',
         ],
         'fields': [
             {'name': 'document', 'help': 'The Ed25519 public key in PEM format.', 'flag': 'file', 'type': 'str', 'file': 'file', 'required': True},
@@ -3904,8 +3904,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The licence is checked on the node, without any connection. It replaces the one before. In REST, the body may also be the file itself.',
         'positionals': ['module'],
         'examples': [
-            'girginosvm module license ha-vm --file ha-vm.lic',
-            'girginosvm module license ha-vm --remove',
+            'girginosvm cluster module set --license ha-vm --file ha-vm.lic',
+            'girginosvm cluster module set --license ha-vm --remove',
         ],
         'fields': [
             {'name': 'module', 'help': 'The module: ha-vm, live-migrate, ipam, dcim, vpc, converter.', 'flag': 'module', 'type': 'str', 'ref': 'module', 'required': True},
@@ -3950,9 +3950,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Clients use an IPv4 address of any node, wherever the VM runs. The VM sees their addresses, and its firewall has to allow the VM's port.",
         'positionals': ['vm'],
         'examples': [
-            'girginosvm net forward add web01 --port 2222 --vm-port 22',
-            'girginosvm net forward add vpn01 --port 51820 --protocol udp',
-            'girginosvm net forward add voip01 --port 10000 --count 100 --protocol udp',
+            'girginosvm net forward create web01 --port 2222 --vm-port 22',
+            'girginosvm net forward create vpn01 --port 51820 --protocol udp',
+            'girginosvm net forward create voip01 --port 10000 --count 100 --protocol udp',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -3993,7 +3993,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Its open connections end.',
         'positionals': ['forward'],
         'examples': [
-            'girginosvm net forward rm tcp-2222',
+            'girginosvm net forward delete tcp-2222',
         ],
         'fields': [
             {'name': 'forward', 'help': 'Port forward, by a name such as tcp-2222, or by ID.', 'flag': 'forward', 'type': 'str', 'ref': 'forward', 'required': True},
@@ -4059,12 +4059,12 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/networks',
         'kind': 'command',
         'summary': 'Create a network with an address range',
-        'doc': 'Every node creates the bridge, if it does not exist. VMs in the network get their addresses from the range. Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. With `--file`, this is `net pool import`.',
+        'doc': 'Every node creates the bridge, if it does not exist. VMs in the network get their addresses from the range. Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. With `--file`, this is `net create --file`.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm net pool add pub-eu --cidr 49.12.158.176/29 --gateway 49.12.158.177 --bridge br-vsw',
-            'girginosvm net pool add --name lab --kind nat --cidr 10.20.0.0/24 --gateway 10.20.0.1 --bridge br-lab',
-            'girginosvm net pool add extra --address 203.0.113.7,198.51.100.9 --bridge br-extra',
+            'girginosvm net create pub-eu --cidr 49.12.158.176/29 --gateway 49.12.158.177 --bridge br-vsw',
+            'girginosvm net create --name lab --kind nat --cidr 10.20.0.0/24 --gateway 10.20.0.1 --bridge br-lab',
+            'girginosvm net create extra --address 203.0.113.7,198.51.100.9 --bridge br-extra',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name of the network.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -4073,7 +4073,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'gateway', 'help': "Gateway for the guests, inside the network. NAT, routed: the node's own address in it.", 'flag': 'gateway', 'type': 'str', 'default': ''},
             {'name': 'range_start', 'help': 'First address to assign; empty: the first of the network.', 'flag': 'range-start', 'type': 'str', 'default': ''},
             {'name': 'range_end', 'help': 'Last address to assign; empty: the last of the network.', 'flag': 'range-end', 'type': 'str', 'default': ''},
-            {'name': 'kind', 'help': "`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades; `routed`: it routes their own addresses; `vpc`: see `vpc create`.", 'flag': 'kind', 'type': 'str', 'choices': ['bridge', 'nat', 'routed', 'vpc'], 'default': 'bridge'},
+            {'name': 'kind', 'help': "`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades; `routed`: it routes their own addresses; `vpc`: see `net vpc create`.", 'flag': 'kind', 'type': 'str', 'choices': ['bridge', 'nat', 'routed', 'vpc'], 'default': 'bridge'},
             {'name': 'dns', 'help': "DNS servers for the guests; empty: those of the VM's node.", 'flag': 'dns', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'vlan', 'help': 'VLAN on the uplink of the nodes, to which the bridge is connected; 0: none.', 'flag': 'vlan', 'type': 'int', 'default': 0},
             {'name': 'mtu', 'help': 'MTU in bytes.', 'flag': 'mtu', 'type': 'int', 'default': 1500},
@@ -4094,10 +4094,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/networks/import',
         'kind': 'command',
         'summary': 'Create the networks that a file lists',
-        'doc': 'All of them are created, or none. The file is a list in YAML or JSON. Each entry has the options of `net pool add`, and `range` with `start` and `end`. Without `kind`, a network with addresses is routed, unless it has a VLAN or its bridge exists on the connected node.',
+        'doc': 'All of them are created, or none. The file is a list in YAML or JSON. Each entry has the options of `net create`, and `range` with `start` and `end`. Without `kind`, a network with addresses is routed, unless it has a VLAN or its bridge exists on the connected node.',
         'positionals': [],
         'examples': [
-            'girginosvm net pool import --file pools.yaml',
+            'girginosvm net create --file pools.yaml',
         ],
         'fields': [
             {'name': 'document', 'help': 'The list of networks.', 'flag': 'file', 'type': 'str', 'file': 'file', 'required': True},
@@ -4127,9 +4127,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'VMs that exist keep their addresses and their firewall. So a range that leaves out the address of a VM is refused. An existing guest gets new DNS servers with `vm network-reset`.',
         'positionals': ['network'],
         'examples': [
-            'girginosvm net pool set extra --add-address 203.0.113.8 --firewall ssh-only',
-            'girginosvm net pool set lab --dns 9.9.9.9,1.1.1.1 --range-end 10.20.0.200',
-            'girginosvm net pool set default --dhcp',
+            'girginosvm net set extra --add-address 203.0.113.8 --firewall ssh-only',
+            'girginosvm net set lab --dns 9.9.9.9,1.1.1.1 --range-end 10.20.0.200',
+            'girginosvm net set default --dhcp',
         ],
         'fields': [
             {'name': 'network', 'help': 'Network, by name, bridge or ID.', 'flag': 'network', 'type': 'str', 'ref': 'network', 'required': True},
@@ -4178,10 +4178,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/cordon',
         'kind': 'command',
         'summary': 'Place no new VMs on a node',
-        'doc': 'The VMs on the node stay there and keep running. `node uncordon` allows new VMs again.',
+        'doc': 'The VMs on the node stay there and keep running. `node maintenance off --cordon` allows new VMs again.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node cordon h2 --why disks',
+            'girginosvm node maintenance on --cordon h2 --why disks',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
@@ -4210,8 +4210,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': '`storage pool create --empty-disk` takes the empty ones. For each other disk or RAID array, the list says why it cannot be used. The nodes read their disks now, which wakes those that sleep.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node disks',
-            'girginosvm node disks node2',
+            'girginosvm node list --disks',
+            'girginosvm node list --disks node2',
         ],
         'fields': [
             {'name': 'node', 'help': 'Only this node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
@@ -4226,7 +4226,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Nodes in one failure domain can fail together. VMs of an anti-affinity group and the voting nodes are spread over failure domains.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node domain h2 --domain rack1',
+            'girginosvm node set h2 --domain rack1',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
@@ -4243,7 +4243,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It considers the VMs on the host, the quorum, the copies of replicated disks, and Ceph on the same hosts. The command ends with exit code 10 if the host must stay on.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node downtime h2',
+            'girginosvm node maintenance status --downtime h2',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node or witness.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'required': True},
@@ -4255,11 +4255,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/evacuation',
         'kind': 'query',
         'summary': 'Show which VMs are still on a node, and why',
-        'doc': 'For a node in maintenance, or one that is prepared for shutdown. `node downtime` says whether its host may be switched off. VMs that have moved away are listed until they are back.',
+        'doc': 'For a node in maintenance, or one that is prepared for shutdown. `node maintenance status --downtime` says whether its host may be switched off. VMs that have moved away are listed until they are back.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node evacuation h2',
-            'girginosvm node evacuation h2 --dry-run',
+            'girginosvm node maintenance status h2',
+            'girginosvm node maintenance status h2 --dry-run',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
@@ -4275,7 +4275,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Compare the fingerprint with the one that the host itself shows: `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`.',
         'positionals': ['address'],
         'examples': [
-            'girginosvm node host-key 192.0.2.12',
+            'girginosvm node install --show-host-key 192.0.2.12',
         ],
         'fields': [
             {'name': 'address', 'help': 'IP address or DNS name of the new host.', 'flag': 'address', 'type': 'str', 'required': True},
@@ -4296,7 +4296,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'address', 'help': 'IP address or DNS name of the new host.', 'flag': 'address', 'type': 'str', 'required': True},
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'user', 'help': 'User to sign in as: root, or one who may use sudo.', 'flag': 'user', 'type': 'str', 'default': 'root'},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
@@ -4332,7 +4332,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/network-devices/{device}',
         'kind': 'command',
         'summary': 'Create or change a bond or a bridge, or set the MTU or the replication address of a device',
-        'doc': 'The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before undoes the change, and the run stops. The addresses of a card move to its bond or bridge, and further cards give up their DHCP leases. `node upgrade status`, `resume` and `cancel` control the run.',
+        'doc': 'The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before undoes the change, and the run stops. The addresses of a card move to its bond or bridge, and further cards give up their DHCP leases. `node run status`, `resume` and `cancel` control the run.',
         'positionals': ['device'],
         'examples': [
             'girginosvm node interface set bond0 --bond eno1,eno2 --mode 802.3ad --all',
@@ -4380,8 +4380,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The newest lines that the services of girginosvm, libvirt and the kernel have written to the journal of systemd. Secrets are taken out.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node log h2 --min-severity warning',
-            'girginosvm node log h2 --writer kernel --search nvme',
+            'girginosvm node show --log h2 --min-severity warning',
+            'girginosvm node show --log h2 --writer kernel --search nvme',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node, by name or ID.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
@@ -4412,7 +4412,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/maintenance',
         'kind': 'command',
         'summary': 'Start maintenance of a node: its VMs move away, and it gets no new ones',
-        'doc': 'Its VMs move to other nodes, a few at a time, and return after the maintenance. `node evacuation` shows which are still there, and why.',
+        'doc': 'Its VMs move to other nodes, a few at a time, and return after the maintenance. `node maintenance status` shows which are still there, and why.',
         'positionals': ['node'],
         'examples': [
             'girginosvm node maintenance on h2 --why firmware',
@@ -4432,8 +4432,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each host is asked now. The interfaces of VMs, and the devices of NAT networks, routed networks and VPCs, are left out. `node interface set` changes a device.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node network',
-            'girginosvm node network h2',
+            'girginosvm node interface list',
+            'girginosvm node interface list h2',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node, by name or ID; empty: all.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
@@ -4456,10 +4456,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/overcommit',
         'kind': 'command',
         'summary': 'Let the VMs of a node get more memory than it has',
-        'doc': 'If the guests then use more than the host has, it swaps, or ends one of them. The memory that is reserved for the host, and huge pages, are never multiplied. A lower value stops and moves no VM, but can leave no room for failovers: see `ha reserve list`.',
+        'doc': 'If the guests then use more than the host has, it swaps, or ends one of them. The memory that is reserved for the host, and huge pages, are never multiplied. A lower value stops and moves no VM, but can leave no room for failovers: see `ha status --reserves`.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node overcommit node1 --percent 150',
+            'girginosvm node set node1 --overcommit 150',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
@@ -4473,11 +4473,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/packages',
         'kind': 'query',
         'summary': 'Show waiting packages, needed reboots and VMs with an old QEMU',
-        'doc': 'Each host is asked now, and compares what it has installed with its last check. No repository is contacted: `node packages check` does that. girginosvm itself is not listed; see `update check`.',
+        'doc': 'Each host is asked now, and compares what it has installed with its last check. No repository is contacted: `node upgrade --check` does that. girginosvm itself is not listed; see `update check`.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node packages',
-            'girginosvm node packages h2 -f json',
+            'girginosvm node list --packages',
+            'girginosvm node list --packages h2 -f json',
         ],
         'fields': [
             {'name': 'node', 'help': 'Only this node or witness.', 'flag': 'node', 'type': 'str', 'default': ''},
@@ -4489,10 +4489,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/packages/check',
         'kind': 'command',
         'summary': 'Let all hosts look for newer packages now',
-        'doc': 'Each host contacts the repositories that its dnf is set up for, and installs nothing. `node packages` shows a host as `checking` until it has its result.',
+        'doc': 'Each host contacts the repositories that its dnf is set up for, and installs nothing. `node list --packages` shows a host as `checking` until it has its result.',
         'positionals': [],
         'examples': [
-            'girginosvm node packages check',
+            'girginosvm node upgrade --check',
         ],
         'fields': [],
         'idempotent': True,
@@ -4538,7 +4538,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/reboot',
         'kind': 'command',
         'summary': 'Move the VMs of a node away, reboot its host, and bring them back',
-        'doc': 'The host boots its default kernel, and is tested before its VMs return. `node upgrade status` shows the step.',
+        'doc': 'The host boots its default kernel, and is tested before its VMs return. `node run status` shows the step.',
         'positionals': ['node'],
         'examples': [
             'girginosvm node reboot h2',
@@ -4613,7 +4613,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'They replace the present ones. No VM is moved. Tenants see only the tags that are locations of their plans or VMs.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node tags h2 --tag istanbul,nvme',
+            'girginosvm node set h2 --tag istanbul,nvme',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
@@ -4641,7 +4641,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/host-run/upgrade',
         'kind': 'command',
         'summary': 'Install the waiting packages of hosts, one host after the other',
-        'doc': 'If a host needs a reboot or gets a new QEMU, its VMs move away first, and return before the next host begins. A failure stops the run. `node upgrade status`, `pause`, `resume` and `cancel` control it. girginosvm itself is installed by `update apply`.',
+        'doc': 'If a host needs a reboot or gets a new QEMU, its VMs move away first, and return before the next host begins. A failure stops the run. `node run status`, `pause`, `resume` and `cancel` control it. girginosvm itself is installed by `update apply`.',
         'positionals': ['nodes'],
         'examples': [
             'girginosvm node upgrade --all --dry-run',
@@ -4683,7 +4683,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The host itself has the output, so it must be reachable.',
         'positionals': ['node'],
         'examples': [
-            'girginosvm node upgrade output h2',
+            'girginosvm node run status --log h2',
         ],
         'fields': [
             {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'required': True},
@@ -4737,9 +4737,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Tenants and teams can read all that an offered image contains, so it must hold no secrets.',
         'positionals': [],
         'examples': [
-            'girginosvm offer add --plan small,large --image almalinux-10 --network pub-eu',
-            'girginosvm offer add --destination s3-prod --pool fast --customer acme',
-            'girginosvm offer add --network lan --pool default --project shop,blog',
+            'girginosvm offer create --plan small,large --image almalinux-10 --network pub-eu',
+            'girginosvm offer create --destination s3-prod --pool fast --customer acme',
+            'girginosvm offer create --network lan --pool default --project shop,blog',
         ],
         'fields': [
             {'name': 'plans', 'help': 'A plan for new VMs.', 'flag': 'plan', 'type': 'list', 'item': 'str', 'ref': 'plan', 'separated': True},
@@ -4802,7 +4802,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Existing forwards stay, and their tenants can still delete them. Without `--customer`, the offers to single customers stay.',
         'positionals': [],
         'examples': [
-            'girginosvm offer ports rm --customer acme',
+            'girginosvm offer delete --ports --customer acme',
         ],
         'fields': [
             {'name': 'customer', 'help': 'The customer; empty: all customers.', 'flag': 'customer', 'type': 'str', 'ref': 'customer', 'default': ''},
@@ -4818,7 +4818,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It replaces the previous offer, and changes no existing forward. An offer to a customer takes the place of that to all customers.',
         'positionals': [],
         'examples': [
-            'girginosvm offer ports set --first-port 10000 --last-port 15999 --per-vm 20 --address nat.example.net',
+            'girginosvm offer create --ports --first-port 10000 --last-port 15999 --per-vm 20 --address nat.example.net',
         ],
         'fields': [
             {'name': 'first_port', 'help': 'The lowest port that tenants may use.', 'flag': 'first-port', 'type': 'int', 'required': True},
@@ -4838,8 +4838,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'VMs keep what they have, and keep running. Offers to single customers and projects stay unless you name them.',
         'positionals': [],
         'examples': [
-            'girginosvm offer rm --image debian-12',
-            'girginosvm offer rm --network lan --project blog',
+            'girginosvm offer delete --image debian-12',
+            'girginosvm offer delete --network lan --project blog',
         ],
         'fields': [
             {'name': 'plans', 'help': 'A plan for new VMs.', 'flag': 'plan', 'type': 'list', 'item': 'str', 'ref': 'plan', 'separated': True},
@@ -4861,7 +4861,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/operations/{operation}/cancel',
         'kind': 'command',
         'summary': 'Cancel long work, such as a clone or a migration',
-        'doc': 'For a clone, a new disk, a rebuild, a snapshot, a migration, an import, an export, `ha prepare`, `ha unprepare`, a drill, a backup, its check, copy or restore, and a batch of those; not for a live restore whose VM has started. The node stops the work and removes what is unfinished; the operation then fails, and the VM is as before. Work that is nearly complete is finished instead.',
+        'doc': 'For a clone, a new disk, a rebuild, a snapshot, a migration, an import, an export, `ha protect`, `ha unprotect`, a drill, a backup, its check, copy or restore, and a batch of those; not for a live restore whose VM has started. The node stops the work and removes what is unfinished; the operation then fails, and the VM is as before. Work that is nearly complete is finished instead.',
         'positionals': ['operation'],
         'examples': [],
         'fields': [
@@ -4933,12 +4933,12 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/placement-rules',
         'kind': 'command',
         'summary': 'Keep VMs together, apart, on certain nodes or off them',
-        'doc': 'The rule selects the VMs of --vm, and those that meet all of --tag, --project and --plan; with `--match any`, one of them is enough. Future VMs count too. The rule moves no VM: `balance plan` lists the moves that repair a broken rule.',
+        'doc': 'The rule selects the VMs of --vm, and those that meet all of --tag, --project and --plan; with `--match any`, one of them is enough. Future VMs count too. The rule moves no VM: `cluster balance status --plan` lists the moves that repair a broken rule.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm placement rule create shop --vm web01,db01 --together',
-            'girginosvm placement rule create dns --tag dns --apart',
-            'girginosvm placement rule create fast --project shop --on tag:nvme --soft',
+            'girginosvm vm placement rule create shop --vm web01,db01 --together',
+            'girginosvm vm placement rule create dns --tag dns --apart',
+            'girginosvm vm placement rule create fast --project shop --on tag:nvme --soft',
         ],
         'fields': [
             {'name': 'vms', 'help': 'Select these VMs.', 'flag': 'vm', 'type': 'list', 'item': 'str', 'optional': True, 'ref': 'vm', 'separated': True},
@@ -4979,8 +4979,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Anti-affinity groups are listed as rules with the name PROJECT/GROUP.',
         'positionals': [],
         'examples': [
-            'girginosvm placement rule list',
-            'girginosvm placement rule list --vm web01',
+            'girginosvm vm placement rule list',
+            'girginosvm vm placement rule list --vm web01',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -5001,8 +5001,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'What is left out stays as it is. A list replaces the old one, and "" empties it.',
         'positionals': ['rule'],
         'examples': [
-            'girginosvm placement rule set shop --soft',
-            'girginosvm placement rule set dns --no-enabled',
+            'girginosvm vm placement rule set shop --soft',
+            'girginosvm vm placement rule set dns --no-enabled',
         ],
         'fields': [
             {'name': 'vms', 'help': 'Select these VMs.', 'flag': 'vm', 'type': 'list', 'item': 'str', 'optional': True, 'ref': 'vm', 'separated': True},
@@ -5043,8 +5043,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'If its name begins with vds-, each of its VMs has cores of its own, and memory on their NUMA node.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm plan add small --vcpu 2 --memory 2GiB --disk 40 --network-mbit-s 200',
-            'girginosvm plan add vds-db --vcpu 8 --memory 64GiB --disk 500',
+            'girginosvm plan create small --vcpu 2 --memory 2GiB --disk 40 --network-mbit-s 200',
+            'girginosvm plan create vds-db --vcpu 8 --memory 64GiB --disk 500',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name of the plan.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -5067,7 +5067,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'What you leave out stays. The numbers of snapshots and backups apply to its VMs at once; nothing is deleted and no VM is moved. For a backup schedule, use `backup policy set --plan`.',
         'positionals': ['plan'],
         'examples': [
-            'girginosvm plan contents set small --snapshots 2 --backups 5 --location istanbul,ankara',
+            'girginosvm plan set small --snapshots 2 --backups 5 --location istanbul,ankara',
         ],
         'fields': [
             {'name': 'plan', 'help': 'Name of the plan.', 'flag': 'plan', 'type': 'str', 'ref': 'plan', 'required': True},
@@ -5180,7 +5180,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It applies to each VM of the plan, also to existing ones. A VM that has exceeded it is slowed down until the month ends in UTC. Traffic inside a VPC does not count; that through its gateway does.',
         'positionals': ['plan'],
         'examples': [
-            'girginosvm plan traffic set small --volume 2TiB --throttled-mbit-s 10',
+            'girginosvm plan set small --traffic-limit 2TiB --throttled-mbit-s 10',
         ],
         'fields': [
             {'name': 'plan', 'help': 'Name of the plan.', 'flag': 'plan', 'type': 'str', 'ref': 'plan', 'required': True},
@@ -5200,7 +5200,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "The certificate is for the name in the portal's public URL. The CA opens http://NAME on port 80 to verify it, so that port has to be open from outside; the centers answer there only during an order. Without options, the last order is repeated.",
         'positionals': [],
         'examples': [
-            'girginosvm portal certificate acme --email ops@example.net --agree-tos',
+            'girginosvm portal certificate set --acme --email ops@example.net --agree-tos',
         ],
         'fields': [
             {'name': 'email', 'help': 'E-mail address for messages of the CA. Default: none, or the present one.', 'flag': 'email', 'type': 'str', 'default': ''},
@@ -5220,7 +5220,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The private key is deleted on all nodes, no further certificate is ordered, and the browsers of customers warn about the portal.',
         'positionals': [],
         'examples': [
-            'girginosvm portal certificate rm',
+            'girginosvm portal certificate delete',
         ],
         'fields': [],
         'idempotent': True,
@@ -5305,7 +5305,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'What is not given stays as it is. Nothing is sent about what has happened while e-mail was off, and switching it off drops the e-mails that wait.',
         'positionals': [],
         'examples': [
-            'girginosvm portal mail set --channel ops --from cloud@example.net --enabled',
+            'girginosvm portal set --mail --channel ops --from cloud@example.net --enabled',
         ],
         'fields': [
             {'name': 'enabled', 'help': 'Send e-mail to customers.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
@@ -5340,7 +5340,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'to', 'help': 'Address of the recipient.', 'flag': 'to', 'type': 'str', 'required': True},
-            {'name': 'language', 'help': 'Default: that of `portal mail set`.', 'flag': 'language', 'type': 'str', 'choices': ['en', 'tr'], 'optional': True},
+            {'name': 'language', 'help': 'Default: that of `portal set --mail`.', 'flag': 'language', 'type': 'str', 'choices': ['en', 'tr'], 'optional': True},
         ],
         'idempotent': True,
     },
@@ -5549,7 +5549,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Without a quorum, changes are not possible, and protected VMs can freeze. This command also works then. It names the frozen VMs of the node, and lists what can be done on the hosts. It shows what the connected node sees; an observer has no connection to other observers. Exit code: 0 with a quorum, 7 without.',
         'positionals': [],
         'examples': [
-            'girginosvm quorum',
+            'girginosvm status --quorum',
         ],
         'fields': [],
     },
@@ -5562,8 +5562,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Other limits stay as they are. Existing customers keep their quota.',
         'positionals': [],
         'examples': [
-            'girginosvm quota default set --vms 10 --memory 64GiB',
-            'girginosvm quota default set --unlimited all',
+            'girginosvm quota set --default --vms 10 --memory 64GiB',
+            'girginosvm quota set --default --unlimited all',
         ],
         'fields': [
             {'name': 'vms', 'help': 'Number of VMs.', 'flag': 'vms', 'type': 'int', 'optional': True},
@@ -5599,7 +5599,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Resources without a limit are left out.',
         'positionals': [],
         'examples': [
-            'girginosvm quota list --filter "used_percent>=80"',
+            'girginosvm quota show --all --filter "used_percent>=80"',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -5680,10 +5680,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/reverse-names',
         'kind': 'command',
         'summary': 'Set or delete the reverse DNS name of an address',
-        'doc': 'girginosvm runs no name server: `rdns zone` prints the records for yours.',
+        'doc': 'girginosvm runs no name server: `net rdns list --zone-file` prints the records for yours.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm rdns set web01 --address 203.0.113.10 --name mail.example.com',
+            'girginosvm net rdns set web01 --address 203.0.113.10 --name mail.example.com',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -5701,8 +5701,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'They have no SOA and NS records: include them in your zone with $INCLUDE.',
         'positionals': [],
         'examples': [
-            'girginosvm rdns zone --cidr 203.0.113.0/24',
-            'girginosvm rdns zone --cidr 203.0.113.64/26 --zone 64/26.113.0.203.in-addr.arpa',
+            'girginosvm net rdns list --zone-file --cidr 203.0.113.0/24',
+            'girginosvm net rdns list --zone-file --cidr 203.0.113.64/26 --zone 64/26.113.0.203.in-addr.arpa',
         ],
         'fields': [
             {'name': 'cidr', 'help': 'The IPv4 or IPv6 network of the zone.', 'flag': 'cidr', 'type': 'str', 'required': True},
@@ -5718,9 +5718,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Run it as root on the node. The node becomes the only member of the archive's cluster, with its users, tokens and settings; its present state stays in an archive directory. VMs are not affected: this host keeps its own, and the other hosts bring theirs when they join again.",
         'positionals': ['file'],
         'examples': [
-            'girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --dry-run',
-            'girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key',
-            'girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key --rehearsal',
+            'girginosvm-center cluster backup restore /var/backups/center-2026-05-18.tar.zst --dry-run',
+            'girginosvm-center cluster backup restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key',
+            'girginosvm-center cluster backup restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key --rehearsal',
         ],
         'fields': [
             {'name': 'file', 'help': 'The archive on this host.', 'flag': 'file', 'type': 'str', 'required': True},
@@ -5740,8 +5740,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Older entries are deleted on all nodes and cannot be restored. Entries of the last two days are always kept. A value that you leave out does not change.',
         'positionals': [],
         'examples': [
-            'girginosvm retention set --event-days 730',
-            'girginosvm retention set --operation-days 30 --yes',
+            'girginosvm event retention set --event-days 730',
+            'girginosvm event retention set --operation-days 30 --yes',
         ],
         'fields': [
             {'name': 'event_days', 'help': 'Days to keep events; 0: forever.', 'flag': 'event-days', 'type': 'int', 'optional': True},
@@ -5771,8 +5771,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A safeguard is on in a new cluster. In an upgraded cluster it is off until an administrator switches it on.',
         'positionals': [],
         'examples': [
-            'girginosvm safeguard list',
-            'girginosvm safeguard list -f json',
+            'girginosvm cluster safeguard list',
+            'girginosvm cluster safeguard list -f json',
         ],
         'fields': [],
     },
@@ -5785,11 +5785,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It holds for the whole cluster. The checklist has a line for each safeguard that is off.',
         'positionals': ['safeguard'],
         'examples': [
-            'girginosvm safeguard set join-level --enabled',
-            'girginosvm safeguard set join-level --no-enabled',
+            'girginosvm cluster safeguard set join-level --enabled',
+            'girginosvm cluster safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'operator-decisions', 'start-rules', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `cluster safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'operator-decisions', 'start-rules', 'team-limits', 'team-offers', 'upgrade-test', 'vlan-trunk'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
@@ -5803,16 +5803,16 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Times are in UTC. Each run happens once. One that is more than 10 minutes late, as after an outage, is recorded as missed instead.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm schedule add web01 --action stop --cron "0 22 * * *"',
-            'girginosvm schedule add web01 --action snapshot --cron "30 3 * * *" --keep-last 7',
-            'girginosvm schedule add web01 --action drill --depth boot --cron "0 4 * * sun"',
+            'girginosvm vm schedule create web01 --action stop --cron "0 22 * * *"',
+            'girginosvm vm schedule create web01 --action snapshot --cron "30 3 * * *" --keep-last 7',
+            'girginosvm vm schedule create web01 --action drill --depth boot --cron "0 4 * * sun"',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
             {'name': 'action', 'help': 'What to do.', 'flag': 'action', 'type': 'str', 'choices': ['drill', 'reboot', 'snapshot', 'start', 'stop'], 'required': True},
             {'name': 'cron', 'help': 'Minute, hour, day, month and weekday, as in crontab; UTC.', 'flag': 'cron', 'type': 'str', 'required': True},
             {'name': 'keep', 'help': 'How many of its snapshots stay; older ones are deleted. 0: seven.', 'flag': 'keep-last', 'type': 'int', 'former_flag': 'keep', 'default': 0},
-            {'name': 'depth', 'help': 'What a drill does, as in `ha test`; default: check.', 'flag': 'depth', 'type': 'str', 'choices': ['boot', 'check', 'compare', 'switch'], 'optional': True},
+            {'name': 'depth', 'help': 'What a drill does, as in `ha drill --run`; default: check.', 'flag': 'depth', 'type': 'str', 'choices': ['boot', 'check', 'compare', 'switch'], 'optional': True},
         ],
         'idempotent': True,
     },
@@ -5822,7 +5822,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/schedules',
         'kind': 'query',
         'summary': 'List the schedules of a VM',
-        'doc': 'Each with its next run, and the result of its last one. `schedule list --all` lists those of all VMs.',
+        'doc': 'Each with its next run, and the result of its last one. `vm schedule list --all` lists those of all VMs.',
         'positionals': ['vm'],
         'examples': [],
         'fields': [
@@ -5838,7 +5838,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A VM without a schedule has a row without an action. The rows are sorted by the name of the VM, unless you choose another order.',
         'positionals': [],
         'examples': [
-            'girginosvm schedule list --all --without snapshot',
+            'girginosvm vm schedule list --all --without snapshot',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -5860,7 +5860,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'positionals': ['schedule'],
         'examples': [],
         'fields': [
-            {'name': 'schedule', 'help': 'ID of the schedule, as `schedule list` has it.', 'flag': 'schedule', 'type': 'str', 'ref': 'schedule', 'required': True},
+            {'name': 'schedule', 'help': 'ID of the schedule, as `vm schedule list` has it.', 'flag': 'schedule', 'type': 'str', 'ref': 'schedule', 'required': True},
         ],
         'idempotent': True,
     },
@@ -5873,7 +5873,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A VM gets the key only if `vm create --saved-key` names it.',
         'positionals': [],
         'examples': [
-            'girginosvm ssh-key add --file ~/.ssh/id_ed25519.pub --name laptop',
+            'girginosvm user ssh-key create --file ~/.ssh/id_ed25519.pub --name laptop',
         ],
         'fields': [
             {'name': 'public_key', 'help': 'One public key, in the format of OpenSSH or PuTTY.', 'flag': 'file', 'type': 'str', 'file': 'file', 'required': True},
@@ -5901,7 +5901,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'VMs that have got the key keep it.',
         'positionals': ['key'],
         'examples': [
-            'girginosvm ssh-key rm laptop',
+            'girginosvm user ssh-key delete laptop',
         ],
         'fields': [
             {'name': 'key', 'help': 'Saved key, by name or ID.', 'flag': 'key', 'type': 'str', 'required': True},
@@ -5917,7 +5917,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The key itself cannot be changed.',
         'positionals': ['key'],
         'examples': [
-            'girginosvm ssh-key set laptop --name old-laptop',
+            'girginosvm user ssh-key set laptop --name old-laptop',
         ],
         'fields': [
             {'name': 'key', 'help': 'Saved key, by name or ID.', 'flag': 'key', 'type': 'str', 'required': True},
@@ -5981,7 +5981,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/storage/disks',
         'kind': 'query',
         'summary': 'List the physical disks of all nodes',
-        'doc': 'Each node scans its disks every 5 minutes. `storage health` scans them now, and says what to do.',
+        'doc': 'Each node scans its disks every 5 minutes. `status --storage` scans them now, and says what to do.',
         'positionals': [],
         'examples': [
             'girginosvm storage disk list --physical --filter state!=ok',
@@ -6019,8 +6019,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Every node reads SMART, the kernel's I/O errors, software RAID, and the free space of its pools and its database. Sleeping disks are not woken. It also works without a quorum. Exit code: 0 without problems, 1 with warnings or if something is unknown, 2 with failures.",
         'positionals': [],
         'examples': [
-            'girginosvm storage health',
-            'girginosvm storage health --node n2 -f json',
+            'girginosvm status --storage',
+            'girginosvm status --storage --node n2 -f json',
         ],
         'fields': [
             {'name': 'node', 'help': 'Only this node or witness.', 'flag': 'node', 'type': 'str', 'default': ''},
@@ -6055,11 +6055,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tries it first, and two prove that only one can write to a disk. If that fails, nothing is stored.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm storage pool add fast --path /srv/fast',
-            'girginosvm storage pool add vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run',
-            'girginosvm storage pool add fast --volume-group vg0 --thin-pool tp0',
-            'girginosvm storage pool add ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE',
-            'girginosvm storage pool add nas --nfs nas.example.com:/vms',
+            'girginosvm storage pool create fast --path /srv/fast',
+            'girginosvm storage pool create vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run',
+            'girginosvm storage pool create fast --volume-group vg0 --thin-pool tp0',
+            'girginosvm storage pool create ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE',
+            'girginosvm storage pool create nas --nfs nas.example.com:/vms',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name of the storage pool.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -6067,7 +6067,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'volume_group', 'help': 'LVM volume group, instead of a directory.', 'flag': 'volume-group', 'type': 'str', 'default': ''},
             {'name': 'thin_pool', 'help': 'Thin pool in the volume group; empty: each disk gets all of its space at once.', 'flag': 'thin-pool', 'type': 'str', 'default': ''},
             {'name': 'reserve_percent', 'help': "Part of the pool's space that is always kept free, in percent.", 'flag': 'reserve-percent', 'type': 'int', 'former_flag': 'reserve', 'default': 5},
-            {'name': 'disks', 'help': 'Empty disk as NODE:DISK, by its name or ID in `node disks`.', 'flag': 'empty-disk', 'type': 'list', 'item': 'str', 'former_flag': 'disk', 'separated': True},
+            {'name': 'disks', 'help': 'Empty disk as NODE:DISK, by its name or ID in `node list --disks`.', 'flag': 'empty-disk', 'type': 'list', 'item': 'str', 'former_flag': 'disk', 'separated': True},
             {'name': 'ceph_monitors', 'help': 'Monitors of Ceph: a list, or the file ceph.conf.', 'flag': 'ceph-monitors', 'type': 'str', 'default': ''},
             {'name': 'ceph_pool', 'help': 'Existing pool of Ceph, for this cluster alone.', 'flag': 'ceph-pool', 'type': 'str', 'default': ''},
             {'name': 'ceph_user', 'help': 'User of Ceph; empty: that of the keyring.', 'flag': 'ceph-user', 'type': 'str', 'default': ''},
@@ -6122,7 +6122,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'pool', 'help': 'Storage pool, by name or ID.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
-            {'name': 'disks', 'help': 'Empty disk as NODE:DISK, by its name or ID in `node disks`.', 'flag': 'empty-disk', 'type': 'list', 'item': 'str', 'former_flag': 'disk', 'separated': True, 'required': True},
+            {'name': 'disks', 'help': 'Empty disk as NODE:DISK, by its name or ID in `node list --disks`.', 'flag': 'empty-disk', 'type': 'list', 'item': 'str', 'former_flag': 'disk', 'separated': True, 'required': True},
         ],
     },
     {
@@ -6152,7 +6152,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It applies on each node. A new disk must still fit into the space that is really free above the reserve. If the pool fills up, the guests that write to it are paused. A lower value changes no disk.',
         'positionals': ['pool'],
         'examples': [
-            'girginosvm storage pool overcommit default --percent 200',
+            'girginosvm storage pool set default --overcommit 200',
         ],
         'fields': [
             {'name': 'pool', 'help': 'Storage pool: a directory or a thin pool.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
@@ -6404,7 +6404,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A new interval begins when a VM starts or stops, or gets another size, plan, name, owner or host device.',
         'positionals': [],
         'examples': [
-            'girginosvm usage intervals --customer acme --filter name=web01',
+            'girginosvm customer usage --intervals --customer acme --filter name=web01',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -6428,7 +6428,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each VM, retained disk, backup and VPC has a row for each customer, project and plan that it had, also if it has been deleted. Traffic counts for the period in which its day begins. Usage is kept for 400 days.',
         'positionals': [],
         'examples': [
-            'girginosvm usage list --customer acme --since 2027-01-01 --until 2027-02-01 --format csv',
+            'girginosvm customer usage --customer acme --since 2027-01-01 --until 2027-02-01 --format csv',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -6531,7 +6531,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Shows ten new recovery codes. The old ones stop working. Signed-in users give their password and a code; root names the user.',
         'positionals': [],
         'examples': [
-            'girginosvm user passkey recovery-codes --user ada@example.org',
+            'girginosvm user recovery-codes --passkey --user ada@example.org',
         ],
         'fields': [
             {'name': 'password', 'help': 'Your password.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -6549,7 +6549,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "Ends the user's other sessions. Without another passkey or an authenticator app, the password alone then signs in. Signed-in users give their password and a code; root names the user.",
         'positionals': ['passkey'],
         'examples': [
-            'girginosvm user passkey rm laptop --user ada@example.org',
+            'girginosvm user passkey delete laptop --user ada@example.org',
         ],
         'fields': [
             {'name': 'password', 'help': 'Your password.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -6598,10 +6598,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/users/{user}',
         'kind': 'command',
         'summary': 'Delete a user',
-        'doc': 'Deletes the sessions and the second factor, too, and revokes the API and join tokens that the user created. Events and schedules stay. A user of an identity provider gets a new account at the next sign-in; `user disable` prevents that. The last local administrator cannot be deleted.',
+        'doc': 'Deletes the sessions and the second factor, too, and revokes the API and join tokens that the user created. Events and schedules stay. A user of an identity provider gets a new account at the next sign-in; `user set --no-enabled` prevents that. The last local administrator cannot be deleted.',
         'positionals': ['user'],
         'examples': [
-            'girginosvm user rm ada@example.org',
+            'girginosvm user delete ada@example.org',
         ],
         'fields': [
             {'name': 'user', 'help': 'E-mail address or ID of the user.', 'flag': 'user', 'type': 'str', 'ref': 'user', 'required': True},
@@ -6650,7 +6650,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "From now on each sign-in needs a code. Shows ten recovery codes, and ends the user's other sessions.",
         'positionals': [],
         'examples': [
-            'girginosvm user totp confirm --user ada@example.org --code 123456',
+            'girginosvm user totp enable --confirm --user ada@example.org --code 123456',
         ],
         'fields': [
             {'name': 'user', 'help': 'For root on a node: e-mail address of the user.', 'flag': 'user', 'type': 'str', 'default': ''},
@@ -6677,7 +6677,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/auth/totp',
         'kind': 'command',
         'summary': 'Begin to set up a second factor',
-        'doc': 'Shows a new secret for an authenticator app. Nothing changes until `user totp confirm` gets a code of the app. Signed-in users give their password, and a recovery code if they have a passkey; root names the user.',
+        'doc': 'Shows a new secret for an authenticator app. Nothing changes until `user totp enable --confirm` gets a code of the app. Signed-in users give their password, and a recovery code if they have a passkey; root names the user.',
         'positionals': [],
         'examples': [
             'girginosvm user totp enable --user ada@example.org',
@@ -6740,10 +6740,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/users/{user}/unlock',
         'kind': 'command',
         'summary': "Clear a user's failed sign-in attempts",
-        'doc': 'After too many wrong passwords or codes, sign-in is blocked for 15 minutes. This command allows it again at once, from all addresses. For a user who was locked with `user disable`, run `user enable`.',
+        'doc': 'After too many wrong passwords or codes, sign-in is blocked for 15 minutes. This command allows it again at once, from all addresses. For a user who was locked with `user set --no-enabled`, run `user set --enabled`.',
         'positionals': ['user'],
         'examples': [
-            'girginosvm user unlock ada@example.org',
+            'girginosvm user set --unlock ada@example.org',
         ],
         'fields': [
             {'name': 'user', 'help': 'E-mail address or ID of the user.', 'flag': 'user', 'type': 'str', 'ref': 'user', 'required': True},
@@ -6759,8 +6759,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It comes from the network of the interface. Add it in the guest too, or use `--reset-network`.',
         'positionals': ['vm', 'address'],
         'examples': [
-            'girginosvm vm address add web01 203.0.113.12',
-            'girginosvm vm address add web01 --ipv6',
+            'girginosvm vm address create web01 203.0.113.12',
+            'girginosvm vm address create web01 --ipv6',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -6793,7 +6793,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The address stops working and becomes free. Remove it in the guest too, or use `--reset-network`.',
         'positionals': ['vm', 'address'],
         'examples': [
-            'girginosvm vm address rm web01 203.0.113.12',
+            'girginosvm vm address delete web01 203.0.113.12',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -6829,7 +6829,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Only maintenance and failures lower the percentage. A time that the cluster cannot account for is unknown, and counts neither way. CSV has the interruptions.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm availability web01 --month 2027-01',
+            'girginosvm vm show --availability web01 --month 2027-01',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -6878,7 +6878,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vm-backups',
         'kind': 'query',
         'summary': 'List backups of VMs, newest first',
-        'doc': 'Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `backup scan` adds those that only a destination has.',
+        'doc': 'Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `vm backup scan` adds those that only a destination has.',
         'positionals': ['vm'],
         'examples': [
             'girginosvm vm backup list web01',
@@ -6901,7 +6901,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vm-backups/{backup}/protect',
         'kind': 'command',
         'summary': 'Keep a backup from being deleted; --off ends that',
-        'doc': "Neither a backup policy nor `vm backup rm` deletes a protected backup. `backup deletion show` says whether only administrators can end a protection. Each destination's place of a backup has a protection of its own: `differs_at` names those that this request has left otherwise.",
+        'doc': "Neither a backup policy nor `vm backup delete` deletes a protected backup. `backup deletion show` says whether only administrators can end a protection. Each destination's place of a backup has a protection of its own: `differs_at` names those that this request has left otherwise.",
         'positionals': ['backup'],
         'examples': [],
         'fields': [
@@ -6954,10 +6954,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A VM whose disks are still on Ceph or NFS gets those, with all its writes. Any other one comes from its newest intact backup at any destination. Each has its ID, its name, its settings and, where they are free, its addresses. Deleted VMs are left out. If two VMs had one name or address, the one with the newer backup gets it. All nodes work at once. If one VM fails, the others continue, and the command can be repeated. A second site adds its stored networks and pools. Make sure that the originals are off, or the VMs run twice.',
         'positionals': [],
         'examples': [
-            'girginosvm vm backup restore-all --dry-run',
-            'girginosvm vm backup restore-all --map-pool fast=default --map-network public=lan',
-            'girginosvm vm backup restore-all --destination s3-prod --start',
-            'girginosvm vm backup restore-all --destination s3-prod --with-deleted --vm web01',
+            'girginosvm vm backup restore --all --dry-run',
+            'girginosvm vm backup restore --all --map-pool fast=default --map-network public=lan',
+            'girginosvm vm backup restore --all --destination s3-prod --start',
+            'girginosvm vm backup restore --all --destination s3-prod --with-deleted --vm web01',
         ],
         'fields': [
             {'name': 'destination', 'help': 'Take the VMs of the cluster that backs up here; empty: lost VMs.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'default': ''},
@@ -6982,7 +6982,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vm-backups/{backup}',
         'kind': 'command',
         'summary': 'Delete a backup at its destination',
-        'doc': '`backup undelete` brings it back, for the time that `backup deletion show` names. Its copies at other destinations stay, and the other backups of the VM stay complete.',
+        'doc': '`vm backup undelete` brings it back, for the time that `backup deletion show` names. Its copies at other destinations stay, and the other backups of the VM stay complete.',
         'positionals': ['backup'],
         'examples': [],
         'fields': [
@@ -7018,7 +7018,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vm-backups/{backup}/screenshot',
         'kind': 'query',
         'summary': 'Get the screen of the guest from the last restore test of a backup',
-        'doc': 'The command line writes a PNG image to the standard output: `girginosvm vm backup screenshot 7c9e > boot.png`.',
+        'doc': 'The command line writes a PNG image to the standard output: `girginosvm vm backup show --screenshot 7c9e > boot.png`.',
         'positionals': ['backup'],
         'examples': [],
         'fields': [
@@ -7103,7 +7103,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It is checked now. The guest does not change before `vm rebuild`.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm cloud-init set web01 --file user-data.yaml',
+            'girginosvm vm set web01 --user-data user-data.yaml',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7182,7 +7182,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'disk_bus', 'help': 'Disk bus; sata needs no virtio driver; auto: that of the image.', 'flag': 'disk-bus', 'type': 'str', 'choices': ['auto', 'sata', 'virtio'], 'default': 'auto'},
             {'name': 'nic_model', 'help': 'Interface model; e1000e needs no virtio driver; auto: as the image.', 'flag': 'nic-model', 'type': 'str', 'choices': ['auto', 'e1000e', 'virtio'], 'default': 'auto'},
             {'name': 'second_iso', 'help': 'ISO image in a second drive; "": none. Windows gets virtio-win by default, if that exists.', 'flag': 'second-iso', 'type': 'str', 'optional': True, 'ref': 'image'},
-            {'name': 'cpu_model', 'help': "Processor of the guest: host, or a model of `cpu-model list`; empty: the cluster's default.", 'flag': 'cpu-model', 'type': 'str', 'default': ''},
+            {'name': 'cpu_model', 'help': "Processor of the guest: host, or a model of `node list --cpu-models`; empty: the cluster's default.", 'flag': 'cpu-model', 'type': 'str', 'default': ''},
             {'name': 'nested', 'help': 'Nested virtualization: the guest can run VMs of its own. Default: as the plan, else off in a new cluster.', 'flag': 'nested', 'type': 'bool', 'optional': True},
             {'name': 'ssh_keys', 'help': 'SSH public keys for logging in to the guest, in the format of an authorized_keys file.', 'flag': 'ssh-key', 'type': 'list', 'item': 'str'},
             {'name': 'password', 'help': 'Password of root or Administrator, for the console. Whether SSH accepts it is up to the guest.', 'flag': 'password', 'type': 'str', 'secret': 'seal', 'default': ''},
@@ -7201,7 +7201,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'extra_disk_gb', 'help': 'Space that is added to the first disk.', 'flag': 'extra-disk', 'type': 'int', 'unit': 'GiB', 'default': 0},
             {'name': 'extra_traffic_gb', 'help': 'Monthly traffic beyond that of the plan.', 'flag': 'extra-traffic', 'type': 'int', 'unit': 'GiB', 'default': 0},
             {'name': 'extra_backups', 'help': 'Backups on request beyond those of the plan.', 'flag': 'extra-backups', 'type': 'int', 'default': 0},
-            {'name': 'saved_keys', 'help': 'Your saved SSH keys, by name or ID; see `ssh-key list`.', 'flag': 'saved-key', 'type': 'list', 'item': 'str'},
+            {'name': 'saved_keys', 'help': 'Your saved SSH keys, by name or ID; see `user ssh-key list`.', 'flag': 'saved-key', 'type': 'list', 'item': 'str'},
         ],
         'idempotent': True,
     },
@@ -7272,7 +7272,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "The VM has to be off, and from now on moves only while it is off. A free device of the mapping is booked on its node and on its standby node. A virtual function bypasses the VM's firewall.",
         'positionals': ['vm', 'mapping'],
         'examples': [
-            'girginosvm vm device add render01 gpu',
+            'girginosvm vm device create render01 gpu',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7302,7 +7302,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The VM has to be off, unless its node is unreachable: it can then fail over, or be recovered, to a node that has no such device.',
         'positionals': ['vm', 'device'],
         'examples': [
-            'girginosvm vm device rm render01 gpu',
+            'girginosvm vm device delete render01 gpu',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7319,7 +7319,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A running guest gets it at once. A SATA disk, and any after about four new devices, needs `vm reboot`.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm disk add web01 --size 100',
+            'girginosvm vm disk create web01 --size 100',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7388,7 +7388,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/disks/move',
         'kind': 'command',
         'summary': 'Move one disk of a VM to another storage pool',
-        'doc': "The VM stays on its node. If it runs, it pauses for a moment at the end. The old disk is deleted when the VM has the new one. Meanwhile the VM can't be started, shut down or changed; `vm migrate-cancel` ends the move.",
+        'doc': "The VM stays on its node. If it runs, it pauses for a moment at the end. The old disk is deleted when the VM has the new one. Meanwhile the VM can't be started, shut down or changed; `vm migrate --cancel` ends the move.",
         'positionals': ['vm'],
         'examples': [
             'girginosvm vm disk move web01 --disk-number 1 --pool fast',
@@ -7410,7 +7410,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A running guest sees the new size at once. cloud-init enlarges the root file system at the next boot.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm disk resize web01 --size 120',
+            'girginosvm vm disk set web01 --size 120',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7428,7 +7428,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Unmount it in the guest first. Its part of each snapshot goes with it. `storage disk list` shows the disks that were kept, and `vm disk attach` gives one to a VM.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm disk rm web01 --disk-number 1',
+            'girginosvm vm disk delete web01 --disk-number 1',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7526,7 +7526,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm vm import proxmox://pve1/100 --name web01 --map-network vmbr0=lan --dry-run',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7584,7 +7584,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm vm import finish web01',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7623,7 +7623,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm vm import resume web01 --private-key key.pem',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7638,7 +7638,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/imports/{name}/screenshot',
         'kind': 'query',
         'summary': 'Get the screen of the guest from the last trial boot of an import',
-        'doc': 'The command line writes a PNG image to the standard output: `girginosvm vm import screenshot web01 > boot.png`. It is deleted when the import ends.',
+        'doc': 'The command line writes a PNG image to the standard output: `girginosvm vm import show --screenshot web01 > boot.png`. It is deleted when the import ends.',
         'positionals': ['name'],
         'examples': [],
         'fields': [
@@ -7664,7 +7664,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/imports/{name}/trial',
         'kind': 'command',
         'summary': 'Boot the copy of a waiting import, without network',
-        'doc': 'The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is saved for `vm import screenshot`. The next pass undoes all that it has written.',
+        'doc': 'The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is saved for `vm import show --screenshot`. The next pass undoes all that it has written.',
         'positionals': ['name'],
         'examples': [
             'girginosvm vm import try web01 --duration 300',
@@ -7700,10 +7700,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Sources that still run keep waiting. Credentials are needed only if they have changed, or after a restart.',
         'positionals': ['source'],
         'examples': [
-            'girginosvm vm import-host finish proxmox://pve1 --vm web01,db01',
+            'girginosvm vm import finish --from-host proxmox://pve1 --vm web01,db01',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7722,10 +7722,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'What has arrived is not copied again. New credentials are tried, and then used for all imports from the host.',
         'positionals': ['source'],
         'examples': [
-            'girginosvm vm import-host resume proxmox://pve1 --private-key key.pem',
+            'girginosvm vm import resume --from-host proxmox://pve1 --private-key key.pem',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7745,10 +7745,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Reads all VMs unless some are named, and reserves nothing. Each is checked alone, so all of them together may not fit. Only for administrators.',
         'positionals': ['source'],
         'examples': [
-            'girginosvm vm import-host scan proxmox://pve1 --map-network vmbr0=lan',
+            'girginosvm vm import --scan proxmox://pve1 --map-network vmbr0=lan',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7772,14 +7772,14 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/import-hosts/start',
         'kind': 'command',
         'summary': 'Import the VMs of a Proxmox, ESXi or libvirt host',
-        'doc': 'VMs that are off are imported. Running ones are copied; then shut them down, and run `vm import-host finish`. A VM that is refused does not stop the others, and a repetition leaves out those that have an import. Only for administrators.',
+        'doc': 'VMs that are off are imported. Running ones are copied; then shut them down, and run `vm import finish --from-host`. A VM that is refused does not stop the others, and a repetition leaves out those that have an import. Only for administrators.',
         'positionals': ['source'],
         'examples': [
-            'girginosvm vm import-host start proxmox://pve1 --all --map-network vmbr0=lan --map-pool local-lvm=fast',
-            'girginosvm vm import-host start esxi://esx1 --vm 7,12=shop --network lan',
+            'girginosvm vm import --from-host proxmox://pve1 --all --map-network vmbr0=lan --map-pool local-lvm=fast',
+            'girginosvm vm import --from-host esxi://esx1 --vm 7,12=shop --network lan',
         ],
         'fields': [
-            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
+            {'name': 'host_key', 'help': "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.", 'flag': 'host-key', 'type': 'str', 'default': ''},
             {'name': 'password', 'help': 'Password of the user, also for sudo.', 'flag': 'password', 'type': 'str', 'secret': 'hash', 'default': ''},
             {'name': 'private_key', 'help': 'Private SSH key of the user.', 'flag': 'private-key', 'type': 'str', 'file': 'private-key', 'secret': 'seal', 'default': ''},
             {'name': 'passphrase', 'help': 'Passphrase of the private key.', 'flag': 'passphrase', 'type': 'str', 'secret': 'hash', 'default': ''},
@@ -7855,7 +7855,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The answer comes from libvirt, DRBD and the leases of the connected node, and needs no quorum.',
         'positionals': [],
         'examples': [
-            'girginosvm vm local',
+            'girginosvm vm list --local',
         ],
         'fields': [],
     },
@@ -7865,7 +7865,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/migrate',
         'kind': 'command',
         'summary': 'Move a VM to another node',
-        'doc': "The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end, and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone, only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and those of a replicated VM; former qcow2 files move if the target has room. `vm snapshot list` shows the nodes of each snapshot. VMs that a placement rule keeps with this one move, too.",
+        'doc': "The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end, and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut down or rebooted; `vm migrate --cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone, only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and those of a replicated VM; former qcow2 files move if the target has room. `vm snapshot list` shows the nodes of each snapshot. VMs that a placement rule keeps with this one move, too.",
         'positionals': ['vm'],
         'examples': [
             'girginosvm vm migrate web01 --node node2',
@@ -7920,7 +7920,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': "A running guest gets it at once, with the VM's firewall. Configure its address in the guest, or run `vm network-reset`.",
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm nic add web01 --network acme-net',
+            'girginosvm vm nic create web01 --network acme-net',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -7940,7 +7940,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Its addresses become free.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm nic rm web01 --nic 1',
+            'girginosvm vm nic delete web01 --nic 1',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8016,7 +8016,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Each number replaces the one before, so the request can be repeated; what you leave out stays. The VM gets its addresses and its larger disk at once. With fewer addresses it loses the newest ones; a disk never shrinks.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm order set web01 --extra-addresses 2 --extra-disk 50GiB --extra-traffic 1TiB',
+            'girginosvm vm set --order web01 --extra-addresses 2 --extra-disk 50GiB --extra-traffic 1TiB',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8229,8 +8229,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'network_mbit_s', 'help': 'Mbit per second for each interface and direction; 0: no limit.', 'flag': 'network-mbit-s', 'type': 'int', 'optional': True},
             {'name': 'iso', 'help': 'ISO image in its drive; "": none.', 'flag': 'iso', 'type': 'str', 'optional': True, 'ref': 'image'},
             {'name': 'boot', 'help': 'What the firmware tries first.', 'flag': 'boot', 'type': 'str', 'choices': ['disk', 'iso'], 'optional': True},
-            {'name': 'cpu_model', 'help': 'Processor: host, default, or a model of `cpu-model list`.', 'flag': 'cpu-model', 'type': 'str', 'optional': True},
-            {'name': 'machine_type', 'help': 'Version of the virtual board: latest, or one of `node cpu`.', 'flag': 'machine-type', 'type': 'str', 'optional': True},
+            {'name': 'cpu_model', 'help': 'Processor: host, default, or a model of `node list --cpu-models`.', 'flag': 'cpu-model', 'type': 'str', 'optional': True},
+            {'name': 'machine_type', 'help': 'Version of the virtual board: latest, or one of `node show --cpu`.', 'flag': 'machine-type', 'type': 'str', 'optional': True},
             {'name': 'project', 'help': 'Project to move the VM to. It then belongs to the customer of that project.', 'flag': 'project', 'type': 'str', 'optional': True},
             {'name': 'anti_affinity', 'help': 'Anti-affinity group; "": none. The VM is not moved.', 'flag': 'anti-affinity', 'type': 'str', 'optional': True},
             {'name': 'anti_affinity_soft', 'help': 'Let it share a node with VMs of its group.', 'flag': 'anti-affinity-soft', 'type': 'bool', 'optional': True},
@@ -8239,7 +8239,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'disk_bus', 'help': 'Disk bus. The guest must have its driver to boot.', 'flag': 'disk-bus', 'type': 'str', 'choices': ['sata', 'virtio'], 'optional': True},
             {'name': 'nic_model', 'help': 'Interface model; e1000e needs no virtio driver.', 'flag': 'nic-model', 'type': 'str', 'choices': ['e1000e', 'virtio'], 'optional': True},
             {'name': 'second_iso', 'help': 'ISO image in its second drive; "": none.', 'flag': 'second-iso', 'type': 'str', 'optional': True, 'ref': 'image'},
-            {'name': 'start_after', 'help': 'VMs that it starts after, instead of the present ones; "": none. It waits until their guest agents answer, for 5 minutes at most; `vm start-order set` changes that.', 'flag': 'after', 'type': 'list', 'item': 'str', 'optional': True, 'ref': 'vm', 'separated': True},
+            {'name': 'start_after', 'help': 'VMs that it starts after, instead of the present ones; "": none. It waits until their guest agents answer, for 5 minutes at most; `vm set --start-after` changes that.', 'flag': 'after', 'type': 'list', 'item': 'str', 'optional': True, 'ref': 'vm', 'separated': True},
             {'name': 'boot_disks', 'help': 'Numbers of the disks that the firmware tries, in order, such as 1,0; "": only disk 0.', 'flag': 'boot-disks', 'type': 'str', 'optional': True},
             {'name': 'disk_serials', 'help': 'NUMBER=SERIAL: serial numbers of disks, instead of the present ones; "": generated ones.', 'flag': 'disk-serial', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'smbios_uuid', 'help': 'UUID that the guest sees; "": the ID of the VM.', 'flag': 'smbios-uuid', 'type': 'str', 'optional': True},
@@ -8342,7 +8342,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The VM keeps running, with its present data.',
         'positionals': ['vm', 'snapshot'],
         'examples': [
-            'girginosvm vm snapshot rm web01 --name pre-upgrade',
+            'girginosvm vm snapshot delete web01 --name pre-upgrade',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8360,7 +8360,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'It follows from the login name of the image, the keys and the user-data, the networks, forwarded ports and the firewall. The guest is not asked, so changes inside it are not known.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm ssh-command web01',
+            'girginosvm vm show --ssh web01',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8389,8 +8389,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'With a VM, the list has the VMs that it starts after, and those that start after it.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm start-order list',
-            'girginosvm vm start-order list db01',
+            'girginosvm vm list --start-order',
+            'girginosvm vm list --start-order db01',
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
@@ -8426,9 +8426,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The VM waits until the other one is ready: after the boot of a host, in a batch, and when VMs are restored or recovered. It is shut down before it. A failover does not wait, and neither does `vm start` for one VM. What you leave out stays.',
         'positionals': ['vm', 'after'],
         'examples': [
-            'girginosvm vm start-order set web01 db01',
-            'girginosvm vm start-order set web01 db01 --ready tcp:5432 --max-wait 600',
-            'girginosvm vm start-order set web01 router --ready running --delay 30',
+            'girginosvm vm set web01 --start-after db01',
+            'girginosvm vm set web01 --start-after db01 --ready tcp:5432 --max-wait 600',
+            'girginosvm vm set web01 --start-after router --ready running --delay 30',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8465,10 +8465,10 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/suspend',
         'kind': 'command',
         'summary': 'Shut a VM down and keep it off, as for an unpaid invoice',
-        'doc': 'This is no pause: the guest is shut down, by force after two minutes. No user, tenant, schedule or failover starts it until `vm unsuspend`. Its disks, addresses and backups stay. Its tenants can read the reason (`--why`).',
+        'doc': 'This is no pause: the guest is shut down, by force after two minutes. No user, tenant, schedule or failover starts it until `vm billing suspend --undo`. Its disks, addresses and backups stay. Its tenants can read the reason (`--why`).',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm suspend web01 --why "invoice 1042 is overdue"',
+            'girginosvm vm billing suspend web01 --why "invoice 1042 is overdue"',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8500,7 +8500,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'Nodes report it every 15 minutes. Traffic inside a VPC does not count. Days and months are those of UTC.',
         'positionals': ['vm'],
         'examples': [
-            'girginosvm vm traffic web01',
+            'girginosvm vm show --traffic web01',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
@@ -8548,7 +8548,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'VMs join it with `vm create --network NAME`. Other networks may have the same addresses. The nodes exchange its frames by VXLAN (UDP port 4789), in clear text unless `cluster encryption` is on.',
         'positionals': ['name'],
         'examples': [
-            'girginosvm vpc create acme-net --cidr 10.0.0.0/24 --project acme',
+            'girginosvm net vpc create acme-net --cidr 10.0.0.0/24 --project acme',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name of the VPC.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -8614,11 +8614,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'A cluster with only two voting nodes accepts no changes while one of them is down. With a witness as the third one it does. Any small host with the setting `witness = true` is enough.',
         'positionals': [],
         'examples': [
-            'girginosvm witness add --center https://192.0.2.10:1997 --token-file - <<< ops-...',
+            'girginosvm cluster join --witness --center https://192.0.2.10:1997 --token-file - <<< ops-...',
         ],
         'fields': [
             {'name': 'center', 'help': 'Address of any node of the cluster: https://HOST:PORT.', 'flag': 'center', 'type': 'str', 'required': True},
-            {'name': 'token', 'help': 'Join token, from `membership token create`.', 'flag': 'token', 'type': 'str', 'sensitive': True, 'required': True},
+            {'name': 'token', 'help': 'Join token, from `cluster token create`.', 'flag': 'token', 'type': 'str', 'sensitive': True, 'required': True},
         ],
     },
 )

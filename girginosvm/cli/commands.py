@@ -68,7 +68,7 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         "summary": "Show the settings of this node and their sources",
         "doc": "",
         "positionals": [],
-        "examples": ["girginosvm doctor settings"],
+        "examples": ["girginosvm doctor --settings"],
         "fields": [],
     },
     {
@@ -116,9 +116,9 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         "doc": "Only root on the node can run a script, and each run is an event. The exit code is that of the script.",
         "positionals": ["name"],
         "examples": [
-            "girginosvm run-script --list",
-            "girginosvm run-script ovmf-refresh --dry-run",
-            "girginosvm run-script ovmf-refresh --vm win01",
+            "girginosvm doctor run-script --list",
+            "girginosvm doctor run-script ovmf-refresh --dry-run",
+            "girginosvm doctor run-script ovmf-refresh --vm win01",
         ],
         "fields": [
             {"name": "name", "flag": "name", "help": "The script.", "type": "str", "default": ""},
@@ -157,9 +157,9 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         "name": "module sign",
         "kind": "local",
         "summary": "Write and sign a licence, as its vendor",
-        "doc": "`girginosvm membership status` shows the ID of a cluster.",
+        "doc": "`girginosvm status` shows the ID of a cluster.",
         "positionals": ["module"],
-        "examples": ["girginosvm module sign ha-vm --signing-key vendor.key --cluster ID --expires 2030-12-31"],
+        "examples": ["girginosvm cluster module sign ha-vm --signing-key vendor.key --cluster ID --expires 2030-12-31"],
         "fields": [
             {
                 "name": "module",
@@ -418,7 +418,7 @@ def translate_error(command: CliCommand, error: CliError, commands: Sequence[Cli
     elif error.code == "request-invalid" and error.field_errors and has_no_hint:
         error.hint = f"{prog} {shown_name(command['name'])} --help"
     elif error.code == "member-missing" and has_no_hint:
-        error.hint = f"to list the nodes: {prog} quorum"
+        error.hint = f"to list the nodes: {prog} status --quorum"
         if command["name"] == "node upgrade":  # a wrong command, such as `stop`, is taken for a node
             error.hint = f"name a node, or use --all; for a run that has begun: {prog} node run; {error.hint}"
     elif error.family == "Missing":

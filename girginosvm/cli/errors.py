@@ -49,7 +49,7 @@ _FAMILY_BY_STATUS: Final = {
 _HINTS: Final = {
     "Unauthenticated": "run the command as root on a node, or use --url and a token in GIRGINOSVM_API_TOKEN",
     "Forbidden": "use a token with this permission, or ask an administrator for it",
-    "NoQuorum": "to see which nodes are reachable: girginosvm quorum; then retry",
+    "NoQuorum": "to see which nodes are reachable: girginosvm status --quorum; then retry",
     "Busy": "retry in a few seconds",
     "HostFault": "to see what happened: girginosvm event list",
     "Bug": "search the node's log for this reference: journalctl -u girginosvm",
@@ -57,7 +57,7 @@ _HINTS: Final = {
 # These codes need a better hint than their family has: a removed or isolated node does not recover by waiting.
 # A failed test of a destination writes no event.
 _HINTS_BY_CODE: Final = {
-    "no-fresh-read": "to see which nodes are reachable: girginosvm quorum; then retry",
+    "no-fresh-read": "to see which nodes are reachable: girginosvm status --quorum; then retry",
     "destination-failed": "girginosvm explain destination-failed",
     "destination-full": "girginosvm explain destination-full",
     "backup-damaged": "girginosvm explain backup-damaged",

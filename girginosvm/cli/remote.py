@@ -188,7 +188,7 @@ def _wait_for_operation(
 def _wait_for_membership(client: Client, invocation: Invocation, answer: Any, console: Console) -> int:
     """Wait until a membership change is complete. Returns exit code 11 if it still runs after the timeout."""
     progress = ProgressPrinter(console.stderr, console.stderr_is_tty)
-    hint = f"the change continues: {console.prog} membership status"
+    hint = f"the change continues: {console.prog} status"
     try:
         latest = wait_for_membership(
             client, invocation.command["name"], answer, progress, timeout_s=invocation.options._timeout

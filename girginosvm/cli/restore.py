@@ -1,4 +1,4 @@
-"""`restore` and `vm backup restore-all`: they show what would be restored, and ask."""
+"""`restore` and `vm backup restore --all`: they show what would be restored, and ask."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def follow_batch(invocation: Invocation, client: Client, console: Console, start
     try:
         wait_for_operation(client, operation, progress, timeout_s=options._timeout)
     except KeyboardInterrupt:
-        console.print_message(f"the restores continue: {console.prog} operation results {operation}")
+        console.print_message(f"the restores continue: {console.prog} operation show --results {operation}")
         raise
     except CliError as error:
         if error.code != "batch-failed":

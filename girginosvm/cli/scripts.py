@@ -25,11 +25,11 @@ from girginosvm.hypervisor import process
 
 _DIRECTORY: Final = ASSETS / "scripts"
 _TIMEOUT_S: Final = 24 * 3600
-_LIST: Final = "girginosvm run-script --list"
+_LIST: Final = "girginosvm doctor run-script --list"
 
 
 def run(root: str, invocation: Invocation, client: Client, console: Console, *, is_remote: bool) -> int:
-    """Carry out `run-script`, and return the exit code, which is that of the script."""
+    """Carry out `doctor run-script`, and return the exit code, which is that of the script."""
     values = invocation.values
     scripts = {path.stem: path for path in sorted(_DIRECTORY.glob("*.sh"))}
     if values.get("list"):

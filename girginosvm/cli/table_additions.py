@@ -90,7 +90,7 @@ def worst_outage_notes(client: Client) -> list[str]:
     notes = [
         f"Worst {item['kind']} to lose: {item['name']}. The quorum would {'hold' if item['quorum'] else 'be lost'}; "
         f"VMs down: {item['vms_down']}, restarting: {item['vms_restarting']} "
-        f"(girginosvm ha drill --{item['kind']} {item['name']})."
+        f"(girginosvm ha what-if --{item['kind']} {item['name']})."
         for item in worst
         if item
     ]
@@ -98,11 +98,11 @@ def worst_outage_notes(client: Client) -> list[str]:
 
 
 def downtime_notes(node: str, client: Client) -> list[str]:
-    """Return the answer of `node downtime`, for the end of `node evacuation`."""
+    """Return the answer of `node maintenance status --downtime`, for the end of `node maintenance status`."""
     try:
         return downtime_lines(client.get(f"/v1/nodes/{node}/downtime").value)
     except CliError:
-        return [f"It is unknown whether {node} may be switched off: see girginosvm quorum."]
+        return [f"It is unknown whether {node} may be switched off: see girginosvm status --quorum."]
 
 
 def downtime_lines(answer: dict[str, Any]) -> list[str]:

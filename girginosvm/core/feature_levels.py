@@ -190,7 +190,7 @@ def _level_too_low(subject: Message | str, required_level: int, level: int) -> C
             required_level=required_level,
             level=level,
         ),
-        hint=phrase("upgrade the nodes that girginosvm membership status lists, then repeat the command"),
+        hint=phrase("upgrade the nodes that girginosvm status lists, then repeat the command"),
     )
 
 

@@ -91,7 +91,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     journal_segment_bytes: Annotated[int, msgspec.Meta(ge=4096, le=2**30)] = 16 * 1024 * 1024
     journal_compact_entries: Annotated[int, msgspec.Meta(ge=1, le=2**31)] = 20_000
     # How long events and completed operations are kept, in days; 0: forever. Used when the cluster is created; later
-    # `retention set` changes it for all nodes.
+    # `event retention set` changes it for all nodes.
     event_days: Days = 400
     operation_days: Days = 90
     # The number of daily backups of the center that a voting node keeps; 0: it makes none. After its start, it makes

@@ -196,7 +196,7 @@ def test_page_of_lost_journal_has_the_steps_for_a_node_with_vms() -> None:
     """Without --lost the removal of such a node is refused, and after the join its VMs are unmanaged."""
     page = problem_pages.load_page("journal-lost")
     assert page is not None
-    assert re.search(r"membership remove NODE --lost .* membership join .* vm adopt ", " ".join(page.commands))
+    assert re.search(r"cluster remove NODE --lost .* cluster join .* vm adopt ", " ".join(page.commands))
 
 
 def is_valid_command(words: list[str]) -> bool:

@@ -176,7 +176,7 @@ def newest_archive(listing: str, before: str = "9") -> str:
 
 def rehearse(host: Node, operator: PageReader) -> None:
     archive = newest_archive(operator.follow("2."))
-    operator.run(f"girginosvm backup download {archive} --destination s3-prod")
+    operator.run(f"girginosvm cluster backup download {archive} --destination s3-prod")
     operator.follow("Rehearse", ARCHIVE=archive)
     operator.follow("5.")
     operator.follow("6.", 0)
@@ -223,11 +223,12 @@ def test_each_vm_returns_with_its_last_record_its_addresses_and_its_settings(
             archive = newest_archive(away.follow("After an intrusion", 0, TIME=time))
             away.follow("After an intrusion", 1, ARCHIVE=archive)
             away.run(
-                f"girginosvm restore --yes {second.root}/var/backups/{archive} --key-file {away.home}/recovery.key"
+                f"girginosvm cluster backup restore --yes {second.root}/var/backups/{archive} --key-file "
+                f"{away.home}/recovery.key"
             )
             away.follow("After an intrusion", 2, TIME=time)
         else:
-            archive = newest_archive(away.run("girginosvm backup list --destination s3-prod"), before=time)
+            archive = newest_archive(away.run("girginosvm cluster backup list --destination s3-prod"), before=time)
             away.follow("3.", ARCHIVE=archive)
         away.follow("4.", 1, NODE="n1")
         away.follow("5.")

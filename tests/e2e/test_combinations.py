@@ -74,7 +74,7 @@ class MarkedVm:
 @pytest.fixture(scope="module")
 def vm():
     with KernelCluster(PatientNode, has_small_disks=True) as cluster, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(kernel_cluster, "_TIMEOUT_S", 900)  # `ha prepare` writes both disks through DRBD
+        patch.setattr(kernel_cluster, "_TIMEOUT_S", 900)  # `ha protect` writes both disks through DRBD
         yield MarkedVm(cluster)
 
 

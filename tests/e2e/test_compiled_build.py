@@ -31,13 +31,13 @@ echo "ended with $?"
 BACK_UP = """
 set -e
 mkdir /share
-girginosvm backup destination add nas --kind local --path /share
+girginosvm backup destination create nas --kind local --path /share
 girginosvm image upload tiny --file /tiny.qcow2
 girginosvm vm create web --image tiny --memory 64
 girginosvm vm backup run web
 girginosvm vm backup restore "$(girginosvm vm backup list web -f csv --fields id | tail -1)" --name copy
-girginosvm backup run
-girginosvm restore /var/backups/center-*.tar.zst --dry-run
+girginosvm cluster backup run
+girginosvm cluster backup restore /var/backups/center-*.tar.zst --dry-run
 girginosvm vm list -f csv --fields name
 """
 

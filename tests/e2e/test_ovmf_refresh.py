@@ -1,4 +1,4 @@
-"""`run-script ovmf-refresh` with real libvirt and OVMF, and what `doctor logs` finds in their logs."""
+"""`doctor run-script ovmf-refresh` with real libvirt and OVMF, and what `doctor logs` finds in their logs."""
 
 import os
 import signal

@@ -35,11 +35,11 @@ def test_manual_lines_add_a_rack_that_nodes_doctor_and_inventory_know(tmp_path):
         assert run(list_sites).splitlines()[1].split() == ["dc1", "1", "0", "0"]
         assert "dcim-name-taken" in run(add_rack, 5)
 
-        assert "n1=dc1/R03" in run("girginosvm dcim device add --rack r03 --unit 12 --height 2 --node n1")
-        run("girginosvm dcim device add --rack dc1/R03 --unit 47 --node n2")
+        assert "n1=dc1/R03" in run("girginosvm dcim device create --rack r03 --unit 12 --height 2 --node n1")
+        run("girginosvm dcim device create --rack dc1/R03 --unit 47 --node n2")
         assert node.call("POST", "/v1/nodes/n2/domain", {"domain": "feed-a"})["domain"] == "feed-a"
-        assert "dc1/R03" in run('girginosvm node domain n2 --domain ""')
-        run("girginosvm dcim cable add n1:eth1 n2:eth1")
+        assert "dc1/R03" in run('girginosvm node set n2 --domain ""')
+        run("girginosvm dcim cable create n1:eth1 n2:eth1")
         assert "U1-11, U14-46" in run("girginosvm dcim rack show R03")
         assert [each["domain"] for each in node.call("GET", "/v1/nodes")["items"]] == ["dc1/R03", "dc1/R03"]
 
@@ -53,10 +53,10 @@ def test_manual_lines_add_a_rack_that_nodes_doctor_and_inventory_know(tmp_path):
         assert [(rack["row"], rack["units"]) for rack in inventory["racks"]] == [("r1", 47)]
         assert [len(inventory[part]) for part in ("sites", "devices", "cables")] == [1, 2, 1]
 
-        assert "n2:eth1" in run("girginosvm dcim cable rm n1:eth1 --dry-run")
+        assert "n2:eth1" in run("girginosvm dcim cable delete n1:eth1 --dry-run")
         node.call("POST", "/v1/dcim/racks", {"site": "dc1", "name": "R04"})
         assert doctor() == ["racks.shared"]
         run("girginosvm dcim device set n2 --rack R04 --unit 1")
         assert doctor() == ["racks.ok"]
-        run("girginosvm dcim cable rm n2:eth1")
+        run("girginosvm dcim cable delete n2:eth1")
         assert node.call("GET", "/v1/dcim/cables")["items"] == []

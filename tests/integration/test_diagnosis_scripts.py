@@ -76,7 +76,7 @@ def test_lines_of_the_manual_succeed_in_their_order(host: Host) -> None:
 
 def test_agent_may_read_the_journal_from_within_its_unit(host: Host) -> None:
     (node,) = json.loads(shell(host, "girginosvm node list -f json")[1])
-    code, output = shell(host, f"girginosvm node log {node['name']} --writer girginosvm --limit 1000")
+    code, output = shell(host, f"girginosvm node show --log {node['name']} --writer girginosvm --limit 1000")
     assert (code, " girginosvm-raft: " in output) == (0, True), output
 
 

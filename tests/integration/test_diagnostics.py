@@ -91,7 +91,7 @@ def test_quorum_reports_two_paused_nodes(start_node: StartNode) -> None:
         assert read_age_ms(third) >= 2_000
         exit_code, diagnosis, _ = run_cli(third, "doctor")
         assert (exit_code, diagnosis["verdict"], find_check(diagnosis, "raft")["says"]) == (2, "fail", quorum["says"])
-        assert find_check(diagnosis, "raft")["next"] == "girginosvm quorum"
+        assert find_check(diagnosis, "raft")["next"] == "girginosvm status --quorum"
     finally:
         nodes["n1"].resume()
         nodes["n2"].resume()

@@ -22,7 +22,7 @@ GIRGINOSVM = """#!/bin/sh
 """
 PAGE_TIMEOUT_S = 60
 # These commands ask a reader before they act. Without a terminal they need `--yes`.
-ASKING_COMMANDS = ("girginosvm vm disk delete ", "girginosvm retention set ")
+ASKING_COMMANDS = ("girginosvm vm disk delete ", "girginosvm event retention set ")
 # What each page leaves behind, and later pages do not expect.
 CLEAN_UP = {
     "addresses.md": ["ipam release servers 192.0.2.150"],

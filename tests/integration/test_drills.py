@@ -33,4 +33,4 @@ def test_command_line_shows_reserve_drill_and_worst_failure(tmp_path: Path) -> N
         assert "no node is in failure domain rack2" in run("ha drill --domain rack2", 4)
         status = run("ha status")
         assert "Worst node to lose: n1. The quorum would be lost; VMs down: 1" in status
-        assert "(girginosvm ha drill --domain rack1)" in status
+        assert "(girginosvm ha what-if --domain rack1)" in status

@@ -116,7 +116,7 @@ def test_page_leads_to_a_failover_without_a_shell_on_a_host(start_node: StartNod
             neighbours["203.0.113.1"] = "02:00:00:00:00:01"  # the gateway of the public network
     reader.connect(first)
     for line in commands_after_the_installer():
-        if line == "girginosvm ha history":
+        if line == "girginosvm ha status --history":
             cut_power(nodes, reader)
         done = reader.run(line)
         is_doctor = line.startswith("girginosvm doctor")  # it warns of a fake host

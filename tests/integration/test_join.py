@@ -246,9 +246,9 @@ def test_removed_node_with_vms_is_told_to_join_again(start_node: StartNode) -> N
     status, answer = second.request("POST", "/v1/membership/leave", {})
     assert (status, answer["code"]) == (409, "confirm-missing")
     assert "removed from its cluster and has 1 VM" in answer["detail"]
-    assert "girginosvm membership join" in answer["hint"]
+    assert "girginosvm cluster join" in answer["hint"]
     (check,) = [check for check in second.call("GET", "/v1/doctor")["checks"] if check["name"] == "raft"]
-    assert "girginosvm membership join" in check["next"]
+    assert "girginosvm cluster join" in check["next"]
 
 
 def test_node_without_quorum_answers_reads_only(start_node: StartNode) -> None:
@@ -379,7 +379,7 @@ def test_node_removed_during_join_is_restored(start_node: StartNode, point: str)
         return bool(answers) and answers[-1].get("code") == "state-awaited"
 
     second.wait_until(is_waiting, "n2 to report that it waits")
-    assert "membership leave --confirm" in answers[-1]["hint"]
+    assert "cluster leave --confirm" in answers[-1]["hint"]
     if point:
         (second.root / "fuse").write_text(point)
 

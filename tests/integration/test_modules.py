@@ -11,12 +11,12 @@ from tests.integration.test_center_certificate import start_center
 from tests.support.node_processes import REPO
 
 COMMANDS = """
-girginosvm module list
-girginosvm module enable   ha-vm
-girginosvm module disable  vpc
-girginosvm module license  ha-vm --file ha-vm.lic
-girginosvm module license  ha-vm --remove
-girginosvm module audit    --limit 50
+girginosvm cluster module list
+girginosvm cluster module set --enabled   ha-vm
+girginosvm cluster module set --no-enabled  vpc
+girginosvm cluster module set --license  ha-vm --file ha-vm.lic
+girginosvm cluster module set --license  ha-vm --remove
+girginosvm cluster module list --history    --limit 50
 """
 ROUTES = (
     'curl -sS -H "Authorization: Bearer $TOKEN" https://center.example.net:1997/v1/modules',
@@ -43,15 +43,17 @@ def test_manual_lines_about_modules_work(start_node, tmp_path):
         assert result.returncode == exit_code, (line, result.stdout, result.stderr)
         return result.stdout + result.stderr
 
-    sign = "girginosvm module sign ha-vm --signing-key vendor.key --expires 2099-12-31 --licensee Örnek --cluster"
+    sign = (
+        "girginosvm cluster module sign ha-vm --signing-key vendor.key --expires 2099-12-31 --licensee Örnek --cluster"
+    )
     run(f"{sign} {cluster} && {sign} another --file foreign.lic")
-    assert "licence-key-invalid" in run("girginosvm module key set --file vendor.key", 2)
-    run("girginosvm module key set --file vendor.pub")
-    assert "licence-foreign" in run("girginosvm module license ha-vm --file foreign.lic", 2)
+    assert "licence-key-invalid" in run("girginosvm cluster module key set --file vendor.key", 2)
+    run("girginosvm cluster module key set --file vendor.pub")
+    assert "licence-foreign" in run("girginosvm cluster module set --license ha-vm --file foreign.lic", 2)
 
     *_, audit = [run(line) for line in COMMANDS.strip().splitlines()]
     assert "module ha-vm got a licence until 2099-12-31" in audit
-    assert "module-disabled" in run("girginosvm vpc create inner --cidr 10.9.0.0/24", 6)
+    assert "module-disabled" in run("girginosvm net vpc create inner --cidr 10.9.0.0/24", 6)
 
     listed, enabled, licensed, events = [json.loads(run(line)) for line in ROUTES]
     assert {module["name"]: module["state"] for module in listed["items"]}["vpc"] == "disabled"

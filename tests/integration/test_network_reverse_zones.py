@@ -1,4 +1,5 @@
-"""BIND loads the records of `rdns zone` into the zones that the manual names, and ignores none of them."""
+"""BIND loads the records of `net rdns list --zone-file` into the zones that the manual names, and ignores none
+of them."""
 
 import subprocess
 from collections.abc import Iterator

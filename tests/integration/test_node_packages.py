@@ -1,4 +1,4 @@
-"""`node packages` with real processes on fake hosts: a node and a witness."""
+"""`node list --packages` with real processes on fake hosts: a node and a witness."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_packages_of_all_members_are_listed_and_a_silent_one_is_unknown(start_no
             system.repository = [Package("glibc", "1.1-1"), Package("openssl", "1.1-1", is_security=True)]
             system.old_qemus = {created["vm"]: 0}
     node.wait_for("/v1/packages", lambda answer: states(answer) == ["unchecked"] * 2)
-    assert "girginosvm node packages check" in run(node, "node packages")[1]
+    assert "girginosvm node upgrade --check" in run(node, "node packages")[1]
 
     assert run(node, "node packages set --daily")[0] == 0
     answer = node.wait_for("/v1/packages", lambda answer: states(answer) == ["waiting"] * 2)

@@ -48,7 +48,7 @@ def test_lost_node_that_returns_can_start_over(start_node: StartNode) -> None:
     assert images <= set((first.root / "var/lib/girginosvm/images").iterdir())
     status, problem = request_join(first, second, create_join_token(second))
     assert (status, problem["code"]) == (409, "join-conflicts")
-    assert "girginosvm membership remove n1 --lost" in problem["detail"]
+    assert "girginosvm cluster remove n1 --lost" in problem["detail"]
     assert second.call("DELETE", "/v1/membership/members/n1", {})["code"] == "node-has-machines"
     assert len(second.call("DELETE", "/v1/membership/members/n1", {"lost": True})["lost"]) == 1
     assert second.call("DELETE", "/v1/membership/members/n1", {"lost": True})["code"] == "member-missing"
@@ -119,7 +119,7 @@ def test_other_survivor_is_told_to_rejoin(start_node: StartNode) -> None:
     stop_others(third, first, second)
     third.wait_until(lambda: recovery_preview(third)["rejoin"] == ["n4"], "n4 to be reached")
     answer = recover(third, "n1", "n2")
-    assert answer["command"] == "girginosvm membership token create"
+    assert answer["command"] == "girginosvm cluster token create"
     wait_for_recovery_notice(fourth)
     join(fourth, third, "n4")
     assert sorted(member["name"] for member in membership(third)["members"]) == ["n3", "n4"]

@@ -1,4 +1,4 @@
-"""`run-script ovmf-refresh` on a node with a fake host, also when its agent is killed."""
+"""`doctor run-script ovmf-refresh` on a node with a fake host, also when its agent is killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests `storage health` with real processes on fake hosts: two nodes and a witness."""
+"""Tests `status --storage` with real processes on fake hosts: two nodes and a witness."""
 
 from __future__ import annotations
 

@@ -132,7 +132,7 @@ def test_team_lists_only_the_pools_and_destinations_that_it_may_use(node: Backup
 def test_server_and_command_line_send_a_team_to_an_administrator(node: BackupNode) -> None:
     team = new_token(node, "held", shop="operator")
     node.finish("POST", f"/v1/vms/{node.create_vm('spam', project='shop')}/suspend")
-    assert "vm unsuspend" in node.call("POST", "/v1/vms/spam/start")["hint"]
+    assert "vm billing suspend --undo" in node.call("POST", "/v1/vms/spam/start")["hint"]
     problem = team.send("POST", "/v1/vms/spam/start").json
     assert (problem["hint"].endswith("ask an administrator"), problem["hint_said"]["code"]) == (
         True,

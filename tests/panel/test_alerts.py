@@ -117,7 +117,7 @@ def test_alert_is_counted_live_acknowledged_and_silenced(open_panel: OpenPanel, 
     expect(page.locator("main")).to_contain_text("Nothing is silenced")
 
     press(page, "Silence alerts…")
-    expect(page.locator("dialog pre").first).to_have_text("girginosvm alert silence --duration 2h --all")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm alert silence create --duration 2h --all")
     send_dialog(page, vm="nobody")
     expect(page.locator("dialog")).to_contain_text("does not exist")
     submit(page, vm="web")

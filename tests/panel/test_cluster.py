@@ -127,13 +127,13 @@ def test_join_token_is_shown_once_with_command_and_time_left(open_page: Any, dae
     page.get_by_role("button", name="Create a join token instead…").click()
     dialog = page.get_by_role("alertdialog")
     dialog.locator("summary").click()
-    assert "girginosvm membership token create" in dialog.locator("pre").first.inner_text()
+    assert "girginosvm cluster token create" in dialog.locator("pre").first.inner_text()
     assert "POST /v1/membership/tokens" in dialog.locator("pre").nth(1).inner_text()
     dialog.get_by_role("button", name="Create join token").click()
     token_dialog = page.get_by_role("dialog", name="Join token for one node")
     token = sent[-1].response().json()["token"]
     expect(token_dialog.locator(".secret")).to_contain_text(
-        f"membership join --center {daemon.url.rstrip('/')} --token-file - <<< {token}"
+        f"cluster join --center {daemon.url.rstrip('/')} --token-file - <<< {token}"
     )
     expect(token_dialog.get_by_role("timer")).to_contain_text(re.compile(r"Valid for another (10 min 0|9 min \d+) s"))
     page.keyboard.press("Escape")
@@ -156,7 +156,7 @@ def test_join_token_is_listed_without_secret_and_revoked(open_page: Any, daemon:
     page.get_by_role("button", name=f"Revoke {token}…").click()
     dialog = page.get_by_role("alertdialog")
     dialog.locator("summary").click()
-    assert dialog.locator("pre").first.inner_text() == f"girginosvm membership token revoke {token}"
+    assert dialog.locator("pre").first.inner_text() == f"girginosvm cluster token delete {token}"
     dialog.get_by_role("button", name="Revoke join token").click()
     expect(page.locator(".join-tokens")).to_be_hidden()
     assert sent.last()[:2] == ("DELETE", f"/v1/membership/tokens/{token}")
@@ -168,7 +168,7 @@ def test_removing_member_lists_vms_and_requires_name(open_page: Any, daemon: Any
     dialog = choose_action(page, "n3", "Remove from the cluster…")
     expect(dialog.locator(".impact")).to_contain_text("13 VMs")
     dialog.locator("summary").click()
-    assert dialog.locator("pre").first.inner_text() == "girginosvm membership remove n3"
+    assert dialog.locator("pre").first.inner_text() == "girginosvm cluster remove n3"
     submit = dialog.get_by_role("button", name="Remove n3")
     expect(submit).to_be_disabled()
     dialog.get_by_label("Type n3 to confirm").fill("n3")
@@ -176,7 +176,7 @@ def test_removing_member_lists_vms_and_requires_name(open_page: Any, daemon: Any
     expect(dialog.get_by_role("alert")).to_contain_text("cannot remove node n3: it has these VMs: billing-00002")
     dialog.get_by_label("remove its VMs from the cluster too").check()
     expect(dialog.locator(".impact")).to_contain_text("removed")
-    assert dialog.locator("pre").first.inner_text() == "girginosvm membership remove n3 --lost"
+    assert dialog.locator("pre").first.inner_text() == "girginosvm cluster remove n3 --lost"
     submit.click()
     expect(member(page, "n3")).to_have_count(0)
     assert all("409" in error for error in page_errors)
@@ -188,7 +188,9 @@ def test_node_is_promoted_to_center_and_demoted(open_page: Any, daemon: Any) -> 
     assert dialog.locator("[name=public_url]").input_value() == "https://127.0.0.1:1997"
     dialog.locator("[name=public_url]").fill("https://center.example.net:1997")
     dialog.locator("summary").click()
-    line = "girginosvm center promote --node n2 --bind 0.0.0.0:1997 --public-url https://center.example.net:1997"
+    line = (
+        "girginosvm cluster center promote --node n2 --bind 0.0.0.0:1997 --public-url https://center.example.net:1997"
+    )
     assert dialog.locator("pre").first.inner_text() == line
     dialog.get_by_role("button", name="Make n2 a center").click()
     daemon.wait_until(lambda: page.wait_for_timeout(20) or daemon.engine.rows("SELECT 1 FROM center"), "the center")

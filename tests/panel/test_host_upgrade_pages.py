@@ -142,7 +142,7 @@ def test_stopped_run_lists_what_a_host_lacks_and_continues_without_it(open_panel
         faults += check(page, f"hosts-incomplete-{look[0]}")
     expect(note_of(page)).to_contain_text("render stays on n1, and has not returned to n2.")
     press(page, "Continue without…")
-    expect(page.locator("dialog pre").first).to_have_text("girginosvm node upgrade resume --accept-missing")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm node run resume --accept-missing")
     faults += check(page, "hosts-accept")
     submit(page)
     expect(note_of(page)).to_contain_text(re.compile("is done.*moves only while it is off"), timeout=90_000)

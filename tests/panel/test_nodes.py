@@ -45,7 +45,9 @@ def test_node_is_cordoned_with_reason_and_uncordoned(open_page: Any, daemon: Any
     expect(dialog).to_contain_text(re.compile(r"VMs on this node: .* and \d+ more"))
     dialog.get_by_label("Reason").fill("disk değişiyor")
     dialog.locator("summary").click()
-    assert dialog.locator("pre").first.inner_text() == "girginosvm node cordon n2 --why 'disk değişiyor'"
+    assert (
+        dialog.locator("pre").first.inner_text() == "girginosvm node maintenance on --cordon n2 --why 'disk değişiyor'"
+    )
     dialog.get_by_role("button", name="Cordon n2").click()
     page.wait_for_selector("h1:has-text('Cordoned')")
     expect(page.locator(".reasons")).to_contain_text("Cordoned by admin@example.org. Reason: disk değişiyor.")
@@ -66,7 +68,7 @@ def test_maintenance_and_drain_each_keep_node_cordoned(open_page: Any, daemon: A
     dialog = choose_maintenance(page, "Prepare for shutdown")
     expect(dialog.get_by_role("radio")).to_have_count(2)  # it is in maintenance already
     dialog.locator("summary").click()
-    assert dialog.locator("pre").first.inner_text() == "girginosvm membership drain --node n2"
+    assert dialog.locator("pre").first.inner_text() == "girginosvm node maintenance on --drain --node n2"
     dialog.get_by_role("button", name="Prepare n2 for shutdown").click()
     expect(page.locator(".reasons")).to_contain_text("Prepared for shutdown by admin@example.org.")
     expect(page.locator(".facts:has-text('Reachable')")).to_contain_text("Observer · has no vote")
@@ -89,7 +91,7 @@ def test_leader_preference_is_set_and_kept(open_page: Any, daemon: Any, sent: Se
     expect(dialog.get_by_label("Preference")).to_have_value("any")
     dialog.get_by_label("Preference").select_option("first")
     dialog.locator("summary").click()
-    assert dialog.locator("pre").first.inner_text() == "girginosvm membership lead --node n2 --order first"
+    assert dialog.locator("pre").first.inner_text() == "girginosvm node set --node n2 --leader first"
     dialog.get_by_role("button", name="Set leader preference").click()
     expect(page.get_by_text("The leader preference of n2 was changed.")).to_be_visible()
     assert sent.paths() == [("POST", "/v1/membership/lead")]
@@ -112,7 +114,7 @@ def test_failure_domain_is_set_and_listed(open_page: Any) -> None:
     dialog = choose_action(page, "Failure domain…", "n3")
     dialog.get_by_label("Failure domain").fill("rack 7/b")
     dialog.locator("summary").click()
-    assert dialog.locator("pre").first.inner_text() == "girginosvm node domain n3 --domain 'rack 7/b'"
+    assert dialog.locator("pre").first.inner_text() == "girginosvm node set n3 --domain 'rack 7/b'"
     dialog.get_by_role("button", name="Set failure domain").click()
     expect(dialog).to_contain_text("letters, digits and _ . : / -")
     dialog.get_by_label("Failure domain").fill("rack7/b")
@@ -182,7 +184,7 @@ def test_witness_has_own_join_command(open_page: Any, daemon: Any) -> None:
     page.get_by_role("alertdialog").get_by_role("button", name="Create join token").click()
     token_dialog = page.get_by_role("dialog", name="Join token for one node")
     expect(token_dialog.locator(".secret")).to_contain_text(
-        f"girginosvm witness add --center {daemon.url.rstrip('/')} --token-file - <<< ops-"
+        f"girginosvm cluster join --witness --center {daemon.url.rstrip('/')} --token-file - <<< ops-"
     )
     expect(token_dialog).to_contain_text("witness = true")
 
@@ -197,7 +199,7 @@ def test_witness_joins_with_its_own_form(open_page: Any, start_node: StartNode, 
     page.fill("#f-center", body["center"])
     page.fill("#f-token", body["token"])
     command = page.locator(".equivalent pre").first.inner_text().replace("\\\n ", "")
-    assert command.startswith(f"girginosvm witness add --center {body['center']}")
+    assert command.startswith(f"girginosvm cluster join --witness --center {body['center']}")
     page.get_by_role("button", name="Join cluster").click()
     page.get_by_role("heading", name="Joining the cluster").wait_for()
     assert sent.last() == ("POST", "/v1/witness", body)

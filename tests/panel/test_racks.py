@@ -218,7 +218,7 @@ def test_lists_are_searched_and_all_pages_fit_each_look(open_panel, node, ids):
     page.evaluate("location.hash = '#/racks/cables'")
     page.locator("tr[data-id]", has_text="pdu:1").get_by_role("button").click()
     page.get_by_role("menuitem", name="Sil").click()
-    expect(page.locator("dialog pre").first).to_have_text("girginosvm dcim cable rm sw1:psu")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm dcim cable delete sw1:psu")
     submit(page)
     expect(page.locator("tr[data-id]:not(.removed)")).to_contain_text(["n1:eth0"])
     assert [cable["a"] for cable in node.call("GET", "/v1/dcim/cables")["items"]] == ["n1:eth0"]

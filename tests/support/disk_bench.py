@@ -64,7 +64,7 @@ class DiskNode(ReconcilerHarness):
         self.engine.now_ms += duration_ms
 
     async def check(self) -> StorageHealth:
-        """Run `storage health` a second later, and then a round of the reconciler."""
+        """Run `status --storage` a second later, and then a round of the reconciler."""
         self.pass_time(1000)
         health = await show_health(self.context, ShowStorageHealth(), ADMIN)
         await run_round(self.reconciler)

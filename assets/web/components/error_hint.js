@@ -6,11 +6,11 @@ import { h } from "./dom.js";
 
 // After a colon, a command ends with its clause. In other places it may be the subject of a sentence, so only a hint
 // that is one command without arguments is recognized.
-const COMMAND = /((?<=: )girginosvm [a-z][^;,]*|^girginosvm (?:[a-z]+ )*(?:list|status|quorum|doctor)$)/;
+const COMMAND = /((?<=: )girginosvm [a-z][^;,]*|^girginosvm (?:[a-z]+ )*(?:list|status|doctor)(?: --[a-z]+)?$)/;
 const PAGES = [
   [/^node list$/, "nodes"],
-  [/^(quorum|doctor|membership status)$/, "cluster"],
-  [/^(ha|drbd) status$/, "replicas"],
+  [/^(status|status --quorum|doctor)$/, "cluster"],
+  [/^ha status( --replicas)?$/, "replicas"],
   [/^vm list$/, "machines"],
   [/^image list$/, "images"],
   [/^net list$/, "network"],
@@ -25,7 +25,7 @@ const PAGES = [
 ];
 // Commands about one VM, and the tab and section of its page that do the same.
 const VM_TABS = [
-  [/^vm snapshot (?:rm|list) (\S+)/, "backups", "snapshots"],
+  [/^vm snapshot (?:rm|delete|list) (\S+)/, "backups", "snapshots"],
   [/^ha (?:unprepare|unprotect) (\S+)$/, "protection"],
 ];
 

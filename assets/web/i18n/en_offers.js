@@ -133,7 +133,7 @@ export default {
   "hint.enforce-except": "Customers to whom it does not apply.",
   "rdns.none": "No address has a reverse DNS name.",
   "rdns.names": "Names of addresses",
-  "rdns.note": "girginosvm rdns zone prints the records for your name server.",
+  "rdns.note": "girginosvm net rdns list --zone-file prints the records for your name server.",
   "rdns-change": "Change",
   "rdns-set": "Set name",
   "rdns-set.title": "Set a reverse DNS name",

@@ -4,7 +4,7 @@ export default {
   "placement.tab.balance": "Balancing",
   "placement.none": "There is no rule. A rule keeps VMs together, apart, on certain nodes or off them.",
   "placement.note": "Rules apply whenever a VM gets a node or a standby node. An anti-affinity group is changed in the settings of its VMs.",
-  "placement.more": "There are more. The command line lists all: girginosvm placement rule list",
+  "placement.more": "There are more. The command line lists all: girginosvm vm placement rule list",
   "placement.kind.together": "Together on one node",
   "placement.kind.apart": "Each on another node",
   "placement.kind.on": "Only on these nodes",

@@ -133,7 +133,7 @@ export default {
   "hint.enforce-except": "Uygulanmayacağı müşteriler.",
   "rdns.none": "Hiçbir adresin ters DNS kaydı yok.",
   "rdns.names": "Adreslerin adları",
-  "rdns.note": "girginosvm rdns zone, kayıtları ad sunucunuz için yazdırır.",
+  "rdns.note": "girginosvm net rdns list --zone-file, kayıtları ad sunucunuz için yazdırır.",
   "rdns-change": "Değiştir",
   "rdns-set": "Kaydı ayarla",
   "rdns-set.title": "Ters DNS kaydı ayarla",

@@ -4,7 +4,7 @@ export default {
   "placement.tab.balance": "Yük dengeleme",
   "placement.none": "Kural yok. Kurallar sanal makineleri birlikte, ayrı, belirli düğümlerde veya bu düğümlerin dışında tutar.",
   "placement.note": "Kurallar, bir sanal makine için düğüm veya standby düğüm seçilirken uygulanır. Anti-affinity grubu, sanal makinelerinin ayarlarından değiştirilir.",
-  "placement.more": "Başka kurallar da var. Tümünü listelemek için: girginosvm placement rule list",
+  "placement.more": "Başka kurallar da var. Tümünü listelemek için: girginosvm vm placement rule list",
   "placement.kind.together": "Aynı düğümde birlikte",
   "placement.kind.apart": "Her biri ayrı düğümde",
   "placement.kind.on": "Yalnızca şu düğümlerde",

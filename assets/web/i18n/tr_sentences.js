@@ -190,7 +190,7 @@ export default {
   "network {1} differs: {2} on this node, {3} in the cluster": "{1} ağı farklı: bu düğümde {2}, kümede {3}",
   "storage pool {1} differs: {2} on this node, {3} in the cluster": "{1} depolama havuzu farklı: bu düğümde {2}, kümede {3}",
   "release {1} of node {2} is too old: it supports feature level {3}, and the cluster uses {4}; upgrade the node first": "{2} düğümünün sürümü ({1}) çok eski: desteklediği özellik düzeyi {3}, kümenin düzeyi ise {4}; önce düğümü yükseltin",
-  "the cluster still has VMs on the lost node {1} that this node does not have: {2}; if they are lost, delete them: girginosvm membership remove {3} --lost": "kümede, kaybedilen {1} düğümüne ait olup bu düğümde bulunmayan sanal makineler var: {2}; kaybedildilerse silin: girginosvm membership remove {3} --lost",
+  "the cluster still has VMs on the lost node {1} that this node does not have: {2}; if they are lost, delete them: girginosvm cluster remove {3} --lost": "kümede, kaybedilen {1} düğümüne ait olup bu düğümde bulunmayan sanal makineler var: {2}; kaybedildilerse silin: girginosvm cluster remove {3} --lost",
   "node {1} of the cluster has the address {2}; change the setting address": "{2} adresini kümedeki {1} düğümü kullanıyor; address ayarını değiştirin",
   "network {1} uses bridge {2}, and so does the cluster's network {3}": "{1} ağı ile kümedeki {3} ağı aynı köprüyü ({2}) kullanıyor",
   "network {1} cannot be taken over: {2}": "{1} ağı kümeye alınamıyor: {2}",

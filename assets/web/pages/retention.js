@@ -66,7 +66,7 @@ function changeRetention(limits, show) {
     button: t("retention.do"),
     danger: true,
     equivalent: (form) => ({
-      line: `girginosvm retention set${line(valuesOf(form))} --yes`,
+      line: `girginosvm event retention set${line(valuesOf(form))} --yes`,
       method: "POST",
       path: PATH,
       body: valuesOf(form),

@@ -180,7 +180,7 @@ def archive_damaged(name: str, reason: object) -> HostError:
     return HostError(
         "archive-damaged",
         phrase("the archive {name} cannot be used: {reason}", name=name, reason=reason),
-        hint=phrase("copy the file again, or use another backup: girginosvm backup list"),
+        hint=phrase("copy the file again, or use another backup: girginosvm cluster backup list"),
     )
 
 

@@ -164,7 +164,7 @@ def effective_settings(config: settings.Settings) -> dict[str, str]:
     for name in ("event_days", "operation_days"):
         days = getattr(retention, name)
         if days != getattr(config, name):
-            overrides[name] = f"{days} (to change it: girginosvm retention set)"
+            overrides[name] = f"{days} (to change it: girginosvm event retention set)"
     node_name = (row or node or {}).get("name", "")
     if config.node_name and node_name and node_name != config.node_name:
         overrides["node_name"] = f"{node_name} until the agent is restarted"

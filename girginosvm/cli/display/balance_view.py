@@ -1,4 +1,5 @@
-"""Turns the answers of `balance plan`, `apply` and `status` into what a person reads: a paragraph for each move."""
+"""Turns the answers of `cluster balance status --plan`, `apply` and `status` into what a person reads: a
+paragraph for each move."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ def readable_balance(command: str, answer: dict[str, Any]) -> dict[str, Any]:
     if command == "balance status":
         settings = {name: "on" if answer[name] else "off" for name in ("auto", "place_by_load")}
         return answer | settings | {"moves": list(map(_past_move, answer["moves"]))}
-    follow = "girginosvm balance apply" if command == "balance plan" else "girginosvm balance status"
+    follow = "girginosvm cluster balance apply" if command == "balance plan" else "girginosvm cluster balance status"
     shown = {
         "plan" if command == "balance plan" else "applied": answer["summary"],
         "waits": answer["waits"],

@@ -16,7 +16,7 @@ _ADVICE: Final = {
 
 
 def warnings_for(invocation: Invocation, answer: dict[str, Any], client: Client) -> list[str]:
-    """Return the lines for `node network`, `net test`, or for a command that has created or shown networks."""
+    """Return the lines for `node interface list`, `net test`, or for a command that has created or shown networks."""
     if invocation.command["name"] == "net test":
         return _explain_test(answer)
     if invocation.command["name"] == "node network":
@@ -54,7 +54,7 @@ def _describe(devices: dict[str, Any], networks: set[str] | None) -> list[str]:
     if lines:
         usable = sorted({item["name"] for item in devices["items"] if item["kind"] == "bridge" and item["ports"]})
         choice = f", or use a bridge that has one: {_names(usable)}" if usable else ""
-        lines.append(f"Add a card to the bridge on each host{choice}. See girginosvm node network.")
+        lines.append(f"Add a card to the bridge on each host{choice}. See girginosvm node interface list.")
     lines += _describe_two_tags(devices, networks)
     if devices["unknown"]:
         lines.append(f"The cards and bridges of these nodes are unknown: {_names(devices['unknown'])}.")
@@ -71,7 +71,9 @@ def _describe_two_tags(devices: dict[str, Any], networks: set[str] | None) -> li
         "have two tags."
         for network, names in nodes.items()
     ]
-    advice = "For one tag, let the switch carry the VLAN, and run: girginosvm safeguard set vlan-trunk --enabled"
+    advice = (
+        "For one tag, let the switch carry the VLAN, and run: girginosvm cluster safeguard set vlan-trunk --enabled"
+    )
     return [*lines, advice] if lines else []
 
 

@@ -1,4 +1,4 @@
-"""Formats the answer of `node log` as the lines of a log."""
+"""Formats the answer of `node show --log` as the lines of a log."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ def result_warnings(command: str, result: Any) -> list[str]:
     if command == "alert list" and result.get("outdated"):
         return [
             "Warning: this node has no leader, so this list is outdated. Without a quorum no alert starts or ends. "
-            "To see why: girginosvm quorum"
+            "To see why: girginosvm status --quorum"
         ]
     if command in ("backup site status", *_WITH_WARNINGS) and isinstance(result, dict):
         return [f"Warning: {warning}" for warning in result.get("warnings", ())]
@@ -111,7 +111,7 @@ def left_out_lines(run: dict[str, Any]) -> list[str]:
 def _package_warnings(hosts: list[dict[str, Any]]) -> list[str]:
     lines = [f"Warning: {host['node']}: {host['problem']}" for host in hosts if host["problem"]]
     if any(host["state"] in ("unchecked", "needs-reboot") and not host["checked_at"] for host in hosts):
-        lines.append("Not all hosts have looked for newer packages yet: girginosvm node packages check")
+        lines.append("Not all hosts have looked for newer packages yet: girginosvm node upgrade --check")
     return lines
 
 
@@ -155,7 +155,10 @@ def result_notes(command: str, result: Any) -> list[str]:
     if command == "backup run":
         return ["This backup has no disks of VMs. To back up a VM: girginosvm vm backup run VM"]
     if command == "backup report show" and not result.get("sent_to"):
-        return ["No alert channel gets this report. To send it each day: girginosvm backup report set CHANNEL"]
+        return [
+            "No alert channel gets this report. To send it each day: "
+            "girginosvm alert channel set CHANNEL --backup-report TIME"
+        ]
     if command == "backup report set" and not result.get("next_at"):
         return ["It is no longer sent there."]
     if command == "vm backup list" and (
@@ -169,14 +172,16 @@ def result_notes(command: str, result: Any) -> list[str]:
     if command == "vm backup verify" and result.get("restore_test") == "unconfirmed":
         return [
             "The backup was restored and started, but no guest agent confirms that it has booted. Look at its screen: "
-            f"girginosvm vm backup screenshot {result['backup']} > boot.png"
+            f"girginosvm vm backup show --screenshot {result['backup']} > boot.png"
         ]
     if command == "vm unsuspend" and result.get("suspended"):
-        return ["The VM stays suspended, because its customer is. To end that: girginosvm customer unsuspend CUSTOMER"]
+        return [
+            "The VM stays suspended, because its customer is. To end that: girginosvm customer suspend --undo CUSTOMER"
+        ]
     if command == "user totp enable":
         return [
             "Enter the secret in an authenticator app. The second factor is off until you confirm it: "
-            f"girginosvm user totp confirm --user {result['email']} --code CODE"
+            f"girginosvm user totp enable --confirm --user {result['email']} --code CODE"
         ]
     if command == "backup key rotate" and result.get("state") == "waiting":
         return ["Backups use the former key until you confirm the new one. Save it now: girginosvm backup key show"]
@@ -196,7 +201,7 @@ def _reach_notes(result: dict[str, Any]) -> list[str]:
         return [
             *notes,
             "Warning: that includes the networks of your own VMs. To limit teams to what is offered to them: "
-            "girginosvm safeguard set team-offers --enabled",
+            "girginosvm cluster safeguard set team-offers --enabled",
         ]
     if lacking := [kind for kind, names in reaches if kind in ("image", "network", "pool") and not names]:
         options = " ".join(f"--{kind} NAME" for kind in lacking)
@@ -261,12 +266,12 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
         return [*([left_off] if result["vms_left_off"] else []), "To switch automatic failover on: girginosvm ha arm"]
     if result["state"] != "unconfirmed":
         return []
-    join = "Let each absent host join with its VMs; girginosvm membership token create shows the command."
+    join = "Let each absent host join with its VMs; girginosvm cluster token create shows the command."
     scan = (
         "A destination may have newer backups of the missing VMs. Find them before you restore one: "
-        "girginosvm backup scan DESTINATION. Then restore them: girginosvm vm backup restore-all"
+        "girginosvm vm backup scan DESTINATION. Then restore them: girginosvm vm backup restore --all"
     )
-    disks = "Ceph or NFS still has the disks of some VMs, with all their writes: girginosvm vm backup restore-all"
+    disks = "Ceph or NFS still has the disks of some VMs, with all their writes: girginosvm vm backup restore --all"
     claims = [
         f"The storage pool {name} is not claimed, so the disks in it cannot be used yet. Before you restore VMs, let "
         f"each former host join or switch it off, then: girginosvm storage pool claim {name}"

@@ -35,7 +35,7 @@ def outdated_notes(invocation: Invocation, client: Client) -> list[str]:
 def _cut_off_warning() -> str:
     return (
         "Warning: this node is cut off from the cluster's changes, so what it shows may be outdated. Only the states "
-        "of its own VMs and disk copies come from its host. To see why: girginosvm quorum"
+        "of its own VMs and disk copies come from its host. To see why: girginosvm status --quorum"
     )
 
 

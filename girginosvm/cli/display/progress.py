@@ -186,7 +186,9 @@ class _OperationPoller:
         if is_waiting and operation.get("kind") == "vm.start" and not self._hint_printed:
             self._hint_printed = True
             command = f"girginosvm vm recover {operation['subject_name']}"
-            self._progress.print_line(f"if that host stays down: {command}; for all that is down: girginosvm incident")
+            self._progress.print_line(
+                f"if that host stays down: {command}; for all that is down: girginosvm status --incident"
+            )
 
     def _print_force_hint(self, hint: str, name: str) -> None:
         """Print once how to force the operation: a guest may ignore its power button for ever."""
@@ -238,10 +240,12 @@ def _drain_progress(answer: dict[str, Any], membership: dict[str, Any]) -> Membe
         return MembershipProgress(False, f"{node} still votes; do not shut its host down yet")
     if not vms:
         return MembershipProgress(
-            True, f"{node} no longer votes. Before you shut down its host: girginosvm node downtime {node}"
+            True,
+            f"{node} no longer votes. Before you shut down its host: "
+            f"girginosvm node maintenance status --downtime {node}",
         )
     text = f"{node} no longer votes. Before you shut down its host, see which VMs are still on it: {vms}"
-    return MembershipProgress(True, f"{text}; girginosvm node evacuation {node}")
+    return MembershipProgress(True, f"{text}; girginosvm node maintenance status {node}")
 
 
 def _join_progress(answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress:
@@ -270,7 +274,7 @@ def _recovery_progress(answer: dict[str, Any], membership: dict[str, Any]) -> Me
     return MembershipProgress(
         True,
         f"{membership['node']} is now a cluster of one and accepts changes. To remove the lost nodes ({lost}) and "
-        "their VMs: girginosvm membership remove NODE --lost. To add a host: girginosvm membership token create",
+        "their VMs: girginosvm cluster remove NODE --lost. To add a host: girginosvm cluster token create",
     )
 
 
@@ -318,7 +322,8 @@ def wait_for_membership(
 
 
 def evacuation_summary(value: dict[str, Any]) -> str:
-    """What the rows of `node evacuation` do not say: how many VMs still run on the host, and how long it takes."""
+    """What the rows of `node maintenance status` do not say: how many VMs still run on the host, and how long
+    it takes."""
     running, minutes = value["running"], value["minutes_left"]
     text = f"VMs running on {value['node']}: {running}." if running else f"No VM is running on {value['node']}."
     return f"{text} Time left: about {minutes} min." if minutes else text

@@ -1,4 +1,4 @@
-"""Writes the image of `ha screenshot` and similar commands."""
+"""Writes the image of `ha explain --screenshot` and similar commands."""
 
 import base64
 import os

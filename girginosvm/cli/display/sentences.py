@@ -45,7 +45,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     },
     "vm export": {
         "file": "The export of {vm} was written to {file} ({size_bytes}).",
-        "": "{vm} was exported. To download it: girginosvm export download {export} --output FILE",
+        "": "{vm} was exported. To download it: girginosvm vm exports download {export} --output FILE",
     },
     "vm import": "The import of {name} is {state}[ on {node}][; {copied_bytes} were copied].",
     "vm import cancel": "The import of {name} is being cancelled, and its VM deleted.",
@@ -75,7 +75,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm snapshot rm": "The snapshot {snapshot} of {vm} was deleted.",
     "vm start": {"status": "{vm} {status}.", "": "{vm} was started."},
     "vm stop": "{vm} is stopped.",
-    "vm suspend": "{vm} is suspended. It stays off until: girginosvm vm unsuspend {vm}",
+    "vm suspend": "{vm} is suspended. It stays off until: girginosvm vm billing suspend --undo {vm}",
     "vm uefi-reset": {"undo": "{vm} has its former UEFI variables again.", "": "{vm} has new UEFI variables."},
     "vm unsuspend": "The suspension of {vm} was ended.",
     "export download": "The export was written to {file} ({size_bytes}).",
@@ -161,7 +161,7 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
 _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "balance set": {"auto": "Automatic balancing is on.", "": "Automatic balancing is off."},
     "balance cancel": {"dropped": "Waiting moves that were dropped: {dropped}.", "": "No move was waiting."},
-    "center certificate acme": "The certificate is being ordered. To follow that: girginosvm center certificate show",
+    "center certificate acme": "The certificate is being ordered. To follow that: girginosvm cluster certificate show",
     "center certificate rm": "The centers use certificates of the cluster's own CA.",
     "center certificate set": "The centers use the certificate for {names}, valid until {valid_until}.",
     "center demote": "{node} is no longer a center.[ Passkeys that no center's name fits: {unusable_passkeys}.]",
@@ -204,38 +204,42 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "membership token create": "The join token is valid until {expires_at}. Run the command on the new node.",
     "membership token revoke": "The join token {token} was revoked.",
     "membership undrain": "{node} may vote and lead again.",
-    "node packages check": "The hosts are reading their repositories. For the result: girginosvm node packages",
+    "node packages check": "The hosts are reading their repositories. For the result: girginosvm node list --packages",
     "node packages set": {
         "daily": "The hosts look for newer packages now, and then each day.",
         "": "The daily check for packages is off, and so are its alerts.",
     },
     "node cordon": "{node} gets no new VMs.",
-    "node poweroff": "The power-off has begun. To follow it: girginosvm node upgrade status",
-    "node interface set": "The change has begun. To follow it: girginosvm node upgrade status",
-    "node interface delete": "The change has begun. To follow it: girginosvm node upgrade status",
-    "node reboot": "The reboot has begun. To follow it: girginosvm node upgrade status",
+    "node poweroff": "The power-off has begun. To follow it: girginosvm node run status",
+    "node interface set": "The change has begun. To follow it: girginosvm node run status",
+    "node interface delete": "The change has begun. To follow it: girginosvm node run status",
+    "node reboot": "The reboot has begun. To follow it: girginosvm node run status",
     "node upgrade": {
-        "starts_at": "The upgrade begins at {starts_at}. To follow it: girginosvm node upgrade status",
-        "": "The upgrade has begun. To follow it: girginosvm node upgrade status",
+        "starts_at": "The upgrade begins at {starts_at}. To follow it: girginosvm node run status",
+        "": "The upgrade has begun. To follow it: girginosvm node run status",
     },
     "node upgrade cancel": {
-        "state=cancelling": "The run ends after the present step: girginosvm node upgrade status",
-        "drained": "The run was cancelled. When the host has booted, run: girginosvm membership undrain {drained}",
+        "state=cancelling": "The run ends after the present step: girginosvm node run status",
+        "drained": (
+            "The run was cancelled. When the host has booted, run: girginosvm node maintenance off --drain {drained}"
+        ),
         "": "The run was cancelled.[ If the host works, run: girginosvm node maintenance off {in_maintenance}]",
     },
     "node upgrade pause": "The run is {state}, and no further host begins its turn.",
-    "node upgrade resume": "The run is {state}. To follow it: girginosvm node upgrade status",
+    "node upgrade resume": "The run is {state}. To follow it: girginosvm node run status",
     "node tags": {"tags": "{node} has the tags {tags}.", "": "{node} has no tags."},
     "node domain": {"domain": "{node} is in the failure domain {domain}.", "": "{node} is in no failure domain."},
     "node install": {
         "node": "The host {address} is installed, and has joined as {node}.",
-        "": "The installation of {address} is {state}: girginosvm installation show {id}",
+        "": "The installation of {address} is {state}: girginosvm cluster installation show {id}",
     },
     "node maintenance off": {
         "closed_by": "The maintenance of {node} has ended, but it still gets no new VMs: girginosvm node show {node}",
         "": "The maintenance of {node} has ended, and it gets new VMs again.",
     },
-    "node maintenance on": "{node} is in maintenance. To see which VMs are on it: girginosvm node evacuation {node}",
+    "node maintenance on": (
+        "{node} is in maintenance. To see which VMs are on it: girginosvm node maintenance status {node}"
+    ),
     "node overcommit": "The VMs of {node} may have {percent} of its memory.",
     "node uncordon": {
         "closed_by": "{node} is no longer cordoned, but it still gets no new VMs: girginosvm node show {node}",
@@ -291,7 +295,9 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
         "": "The rule {rule} was changed.",
     },
     "alert silence": "New alerts[ of the rule {rule}][ about {object_name}] are not sent until {until}.",
-    "checklist dismiss": "The line {line} is dismissed. To bring it back: girginosvm checklist restore {line}",
+    "checklist dismiss": (
+        "The line {line} is dismissed. To bring it back: girginosvm cluster checklist dismiss --undo {line}"
+    ),
     "checklist restore": "The line {line} counts again.",
     "safeguard set": "The safeguard {safeguard} is {state}.",
     "alert silence end": "The silence has ended.",
@@ -315,7 +321,9 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup policy set": "The backup policy {name} was stored.[ It selects {selection}.] "
     "VMs now: {selected_vms}.[ It runs next at {next_at}.]",
     "backup report set": "The report on backups was set for channel {name}.[ The next one is sent at {next_at}.]",
-    "backup rm": "The backup {name} was deleted. To see whether it can be brought back: girginosvm backup deleted list",
+    "backup rm": (
+        "The backup {name} was deleted. To see whether it can be brought back: girginosvm vm backup list --deleted"
+    ),
     "backup run": "The center was backed up as {name}.",
     "backup scan": {
         "removed=0": "The destination {destination} was scanned. Backups added: {added}, marked as damaged: {marked}.",
@@ -332,8 +340,8 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
         "": "The backup is protected from deletion.[ At {differs_at} it is not; --all-places protects it there too.]",
     },
     "vm backup restore": "{vm} was restored[ and {status}].",
-    "vm backup rm": "The backup was deleted. While `backup deleted list` has it, this brings it back: "
-    "girginosvm backup undelete {backup}",
+    "vm backup rm": "The backup was deleted. While `vm backup list --deleted` has it, this brings it back: "
+    "girginosvm vm backup undelete {backup}",
     "vm backup run": "{vm} was backed up[ to {destination}]. The backup is {backup}.",
     "vm backup verify": "The data of the backup is intact.",
     "retention set": "Events are kept for {event_days}, and operations for {operation_days}.",

@@ -63,7 +63,7 @@ def _describe(command: CliCommand) -> Iterator[str]:
         yield f"It also accepts {', '.join(f'`{action.option_strings[0]}`' for action in common)}."
     if other_names := aliases.other_names(command["name"]):
         yield f"Other names: {', '.join(f'`{other}`' for other in other_names)}."
-    if examples := command_parser.uniform_examples(command):
+    if examples := command["examples"]:
         yield "Examples:" if len(examples) > 1 else "Example:"
         yield "\n".join(f"* `{example}`" for example in examples)
 

@@ -34,7 +34,9 @@ def choose_newest(invocation: Invocation, client: Client, console: Console) -> N
         return  # the request itself then says what is wrong
     if not listed:
         if not _START_OF_ID.fullmatch(name) and _is_vm(name, client):
-            hint = "a destination may have backups that the cluster does not know: girginosvm backup scan DESTINATION"
+            hint = (
+                "a destination may have backups that the cluster does not know: girginosvm vm backup scan DESTINATION"
+            )
             raise CliError("Missing", "vm-backup-missing", f"VM {name} has no backup", hint=hint)
         return
     hint = f"choose one by its ID: girginosvm vm backup list {name}"

@@ -142,7 +142,7 @@ def build_parser(
     With ``only_options``, the positional arguments are options as well, and nothing is required: `parse` needs that.
     ``forms`` is the part of the help that lists the forms of the command.
     """
-    examples = "\n".join(f"  {line}" for line in uniform_examples(command))
+    examples = "\n".join(f"  {line}" for line in command["examples"])
     parser = _Parser(
         prog=f"{prog} {shown_name(command['name'])}",
         usage=f"{prog} {usage_of(command)} [OPTIONS]",
@@ -215,12 +215,6 @@ def _add_local_options(option_group: argparse._ArgumentGroup, command: CliComman
     if command["name"] == "vm console":
         escape_help = "key that ends the console, such as ctrl-x; default: ctrl-] (GIRGINOSVM_CONSOLE_ESCAPE)"
         option_group.add_argument("--escape", dest="_escape", metavar="KEY", help=escape_help)
-
-
-def uniform_examples(command: CliCommand) -> list[str]:
-    """Return the examples of a command with its uniform name."""
-    released, uniform = (f" {name} " for name in (command["name"], shown_name(command["name"])))
-    return [f"{line} ".replace(released, uniform, 1).rstrip() for line in command["examples"]]
 
 
 def _description(command: CliCommand) -> str:

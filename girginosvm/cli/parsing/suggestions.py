@@ -186,7 +186,7 @@ def _suggest_option(word: str, parser: argparse.ArgumentParser, command: CliComm
     name = word.partition("=")[0].lstrip("-")
     flags = [flag for action in parser._actions for flag in action.option_strings]
     if (command["name"], name) == ("vm set", "disk"):
-        return "to enlarge a disk: girginosvm vm disk resize VM --size SIZE"
+        return "to enlarge a disk: girginosvm vm disk set VM --size SIZE"
     if name in FORMATS:
         return f"did you mean --format {name}?"
     if (flag := _OPTION_ALIASES.get(name, "")) in flags:

@@ -133,7 +133,7 @@ def _fate_of_unmovable(host: dict[str, Any], invocation: Invocation) -> str:
 
 
 def _wait(run_id: str, invocation: Invocation, client: Client, console: Console) -> int:
-    hint = f"{console.prog} node upgrade status"
+    hint = f"{console.prog} node run status"
     try:
         status = _follow(run_id, client, console, invocation.options._timeout)
     except KeyboardInterrupt:

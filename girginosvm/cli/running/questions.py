@@ -98,7 +98,7 @@ def refuse_vm_deletion(invocation: Invocation, preview: Preview) -> None:
             hint = (
                 f"use --force to delete it when {node} is back; to run it on another node: girginosvm vm recover "
                 f"{name}; if that host is lost for good, remove the node with its VMs: "
-                f"girginosvm membership remove {node} --lost"
+                f"girginosvm cluster remove {node} --lost"
             )
             raise CliError("Conflict", "vm-running", detail, hint=hint)
         hint = f"girginosvm vm stop {name}, or delete it with --force"

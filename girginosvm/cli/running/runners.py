@@ -19,7 +19,7 @@ def install_node(invocation: Invocation, client: Client, console: Console) -> in
 
     node_installation.ask(invocation, client, console)
     value = remote.send(invocation, client, can_server_wait=False)[0].value
-    options, hint = invocation.options, f"{console.prog} installation show {value['id']}"
+    options, hint = invocation.options, f"{console.prog} cluster installation show {value['id']}"
     if not options._no_wait:
         try:
             value = node_installation.follow(client, value, console, timeout_s=options._timeout)

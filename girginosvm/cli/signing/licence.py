@@ -1,4 +1,4 @@
-"""`module sign`: writes a licence file. It is for the vendor."""
+"""`cluster module sign`: writes a licence file. It is for the vendor."""
 
 from __future__ import annotations
 

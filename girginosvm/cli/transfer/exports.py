@@ -1,4 +1,5 @@
-"""`vm export --output` and `export download`: write an export to a file, which gets its name when it is complete."""
+"""`vm export --output` and `vm exports download`: write an export to a file, which gets its name when it is
+complete."""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ from girginosvm.cli.parsing import selector_options
 def download(invocation: Invocation, client: Client, console: Console) -> int:
     """Download an export that its node has, and return the exit code."""
     if not invocation.options._output:
-        raise usage_error("--output is missing", f"{console.prog} export download EXPORT --output FILE")
+        raise usage_error("--output is missing", f"{console.prog} vm exports download EXPORT --output FILE")
     with _output(invocation.options._output, console) as file:
         size_bytes = transfers.save(client.stream(invocation.path, {}), file, console)
     return _print_result(invocation, size_bytes, console)
@@ -47,7 +48,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
         try:
             size_bytes = transfers.save(client.stream(f"/v1/exports/{export}/content", {}), file, console)
         except (CliError, OSError, KeyboardInterrupt):
-            command = f"{console.prog} export download {export} --output FILE"
+            command = f"{console.prog} vm exports download {export} --output FILE"
             console.print_message(f"the node keeps the export for 24 hours: {command}")
             raise
     with contextlib.suppress(CliError):  # then it expires

@@ -29,7 +29,7 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry out `scan`, `start`, `finish` or `resume`, and return the exit code."""
     verb, values = invocation.command["name"].split()[-1], invocation.values
     if verb == "start" and not (values.get("vms") or values.get("all")):
-        raise usage_error("choose VMs with --vm, or give --all", f"{console.prog} vm import-host scan --help")
+        raise usage_error("choose VMs with --vm, or give --all", f"{console.prog} vm import --scan --help")
     if verb in ("scan", "start") or values.get("host_key"):
         ask(invocation, values["source"], client, console)
     answer = remote.send(invocation, client, can_server_wait=False)[0].value
@@ -125,7 +125,7 @@ class _Run:
             detail += ", ".join(each["name"] for each in failed)
             hint = self._next_step()
             if refused or self._having("failed"):
-                hint = f"some have no copy; remove the causes, and repeat {console.prog} vm import-host start"
+                hint = f"some have no copy; remove the causes, and repeat {console.prog} vm import --from-host"
             body = {"code": failed[0]["problem"]["code"], "detail": detail, "hint": hint}
             raise error_from_response(409, body)
         if invocation.is_table:
@@ -198,13 +198,13 @@ class _Run:
     def _next_step(self) -> str:
         prog = self._console.prog
         if self._without_credentials():
-            return f"{prog} vm import-host resume {self._host} --private-key FILE, or --password-file FILE"
+            return f"{prog} vm import resume --from-host {self._host} --private-key FILE, or --password-file FILE"
         if self._having("paused"):
-            return f"remove the causes, and run: {prog} vm import-host resume {self._host}"
+            return f"remove the causes, and run: {prog} vm import resume --from-host {self._host}"
         if self._having(*_AT_WORK):
             return f"{prog} vm import list"
         if self._having("waiting"):
-            return f"shut the sources down, and run: {prog} vm import-host finish {self._host}"
+            return f"shut the sources down, and run: {prog} vm import finish --from-host {self._host}"
         if self._having("done"):
             return f"leave the sources off, and run: {prog} vm start NAME..."
-        return f"{prog} vm import-host scan {self._host}"
+        return f"{prog} vm import --scan {self._host}"

@@ -76,10 +76,14 @@ def _try(invocation: Invocation, client: Client, console: Console) -> int:
     vm = remote.send(invocation, client, can_server_wait=False)[0].value["vm"]
     found = _follow(invocation, client.get(f"/v1/imports/{vm}").value | {"vm": vm}, client, console)
     trial = found["trial"]
-    look = f"{console.prog} vm import screenshot {full_name(found)} > screen.png" if trial["has_screenshot"] else ""
+    look = (
+        f"{console.prog} vm import show --screenshot {full_name(found)} > screen.png" if trial["has_screenshot"] else ""
+    )
     if trial["result"] in ("failed", "cancelled"):
         problem = trial["problem"] or {"code": "cancelled", "detail": "another request has ended the trial boot"}
-        raise error_from_response(409, problem | {"hint": look or f"{console.prog} vm serial {full_name(found)}"})
+        raise error_from_response(
+            409, problem | {"hint": look or f"{console.prog} vm console --log {full_name(found)}"}
+        )
     shown = {"name": found["name"], "result": trial["result"]}
     remote.print_answer(shown if invocation.is_table else found, invocation, None, console)
     if invocation.is_table and look:

@@ -109,7 +109,7 @@ class VmOnHost(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CopyOnHost(msgspec.Struct, frozen=True):
-    """This host's copy of the replicated disks of a VM, in the words of `drbd status`."""
+    """This host's copy of the replicated disks of a VM, in the words of `ha status --replicas`."""
 
     vm: str
     disk: str

@@ -96,7 +96,7 @@ MESSAGES: Final = {
     "ha.old-qemu": "after a failover, the old guest could damage a disk: {why}",
     "ha.no-fence": "its disks cannot be fenced: {why}",
     "ha.may-have-network": "its guest on {node} may still have its network; switch that host off, and start the VM "
-    "with all its writes: girginosvm ha promote",
+    "with all its writes: girginosvm vm recover --failover",
     "ha.no-uplink": "a network of the VM has no link on {standby}, so the VM would be cut off from it there",
     "ha.start-failed": "the VM does not start on {node} ({why}), so it moves to {standby}; move {count} of {limit}",
     "ha.disk-lost": "the copy of its disks on {node} has failed, so the VM migrates to {standby}",
@@ -122,14 +122,14 @@ MESSAGES: Final = {
     "ha.standby-unreachable": "its standby node {standby} is unreachable",
     "ha.behind": "the copy on {standby} may lack its last writes",
     "ha.outdated": "the copy on {standby} may lack its last writes; repair the VM's host, or switch it off and accept "
-    "the loss: girginosvm drbd promote VM --force",
+    "the loss: girginosvm vm recover --from-replica VM --force",
     "ha.unprotected": "the VM was not protected when {node} failed, so the copy on {standby} may lack its last writes; "
-    "if that host is off, run: girginosvm drbd promote VM",
+    "if that host is off, run: girginosvm vm recover --from-replica VM",
     "ha.voters-absent": "the VM was not protected when {node} failed, because a witness or other voting node was away "
-    "({names}), so the copy on {standby} may lack its last writes; if that host is off, run: girginosvm drbd "
-    "promote VM",
+    "({names}), so the copy on {standby} may lack its last writes; if that host is off, run: "
+    "girginosvm vm recover --from-replica VM",
     "ha.standby-booted": "{standby} has booted since the copies were last connected, so its copy may lack the last "
-    "writes; start {node}, or, if that host is off, run: girginosvm drbd promote VM",
+    "writes; start {node}, or, if that host is off, run: girginosvm vm recover --from-replica VM",
     "ha.degraded": "the copy on {node} is not up to date, so the VM depends on the one on {standby}",
     "ha.few-nodes": "too few voting nodes are online: one more failure would end the quorum; a witness counts",
     "ha.unsuitable": "{standby} {why}",

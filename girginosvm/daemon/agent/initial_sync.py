@@ -79,9 +79,9 @@ class InitialSync:
         detail = status.snapshot_wait_reason or phrase(
             "this node is copying the cluster's data and cannot answer yet; {reached}", reached=reached
         )
-        hint = phrase("if it takes long, check on another node that this one is a member: girginosvm membership status")
+        hint = phrase("if it takes long, check on another node that this one is a member: girginosvm status")
         if self._previous_archive:
-            hint = clauses([hint, phrase("to undo the join, run here: girginosvm membership leave --confirm")])
+            hint = clauses([hint, phrase("to undo the join, run here: girginosvm cluster leave --confirm")])
         return Unavailable("state-awaited", detail, hint=hint, retry_after_s=2)
 
     async def roll_back_join(self, request: requests.LeaveCluster) -> Result:

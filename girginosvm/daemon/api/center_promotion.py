@@ -1,4 +1,5 @@
-"""Waits until a new center serves its address, so that `center promote` reports an address that cannot be used."""
+"""Waits until a new center serves its address, so that `cluster center promote` reports an address that cannot
+be used."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ from girginosvm.state.removals import knows_hosts_by_identity
 
 
 class AdmissionHandler:
-    """Executes `membership token create`, and answers nodes that want to join.
+    """Executes `cluster token create`, and answers nodes that want to join.
 
     ``get_addresses``: this node's addresses; raises HostError if other nodes cannot reach it.
     """
@@ -82,7 +82,7 @@ class AdmissionHandler:
                 phrase("the join token, valid until {expires_at},", expires_at=expires_at),
                 phrase(
                     "to create another one, use a new key; to revoke this one: "
-                    "girginosvm membership token list, then girginosvm membership token revoke ID"
+                    "girginosvm cluster token list, then girginosvm cluster token delete ID"
                 ),
             )
         value = responses.JoinToken(

@@ -45,7 +45,7 @@ _LEVEL_IN_CONFLICT: Final = re.compile(r"and the cluster uses (\d+); upgrade the
 
 
 class JoinHandler:
-    """Executes `membership join`. ``restart``: restart the agent, which then completes the state swap.
+    """Executes `cluster join`. ``restart``: restart the agent, which then completes the state swap.
 
     ``wireguard_problem`` returns why this host cannot use WireGuard, or an empty text.
     """
@@ -112,7 +112,7 @@ class JoinHandler:
             raise Conflict(
                 "not-alone",
                 phrase("this node is already in a cluster with {others}", others=", ".join(others)),
-                hint=phrase("leave that cluster first: girginosvm membership leave"),
+                hint=phrase("leave that cluster first: girginosvm cluster leave"),
             )
         if self._in_progress:
             raise Unavailable("joining", phrase("this node is already joining a cluster"), retry_after_s=5)

@@ -28,7 +28,7 @@ def ca_fingerprint(token: str) -> str:
         raise Invalid(
             "join-token-unreadable",
             phrase("this is not a complete join token"),
-            hint=phrase("copy the whole token that girginosvm membership token create has shown"),
+            hint=phrase("copy the whole token that girginosvm cluster token create has shown"),
         )
     return content[SECRET_BYTES:].hex()
 

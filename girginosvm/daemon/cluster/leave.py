@@ -43,12 +43,12 @@ _MAX_VOTE_CHECKS: Final = 50
 _POLL_INTERVAL_S: Final = 0.2
 _RESTART_DELAY_S: Final = 0.3  # the answer is sent first
 _MEMBER_DOWN_HINT: Final = phrase(
-    "start these nodes; if one is lost for good, remove it: girginosvm membership remove NODE --lost"
+    "start these nodes; if one is lost for good, remove it: girginosvm cluster remove NODE --lost"
 )
 
 
 class LeaveHandler:
-    """Executes `membership leave`.
+    """Executes `cluster leave`.
 
     ``is_removed``: other members report that this node was removed. That can change while it waits for them, and then
     they ignore its requests. ``restart``: restart the agent, which then completes the state swap.
@@ -223,7 +223,7 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
                 "this node cannot leave: all other nodes are drained ({names}), and none can take over its vote",
                 names=names,
             ),
-            hint=phrase("girginosvm membership undrain NODE, for a node that stays"),
+            hint=phrase("girginosvm node maintenance off --drain NODE, for a node that stays"),
         )
     if obstacle := removals.find_obstacle(reader, REGISTRY.holdings, "node", member):
         hint = phrase(
@@ -241,7 +241,7 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
                 "this node cannot leave: it has copies of the disks of {copies}",
                 copies=removal_preview.format_names(copies),
             ),
-            hint=f"girginosvm ha unprepare {copies[0]}",
+            hint=f"girginosvm ha unprotect {copies[0]}",
         )
     return False
 
@@ -258,6 +258,6 @@ def confirmation_error(vms: tuple[str, ...]) -> SafetyCheckFailed:
             vms=removal_preview.format_vm_count(vms),
         ),
         hint=phrase(
-            "to keep them managed, join the cluster again: girginosvm membership join; to leave all the same: --confirm"
+            "to keep them managed, join the cluster again: girginosvm cluster join; to leave all the same: --confirm"
         ),
     )

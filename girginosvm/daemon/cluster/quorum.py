@@ -1,7 +1,7 @@
 """Build the answer of `quorum`: whether changes are possible through this node, and what to do while they are not.
 
 The criterion is recent contact with a leader, not the number of open connections: a stopped process keeps its
-connections. `quorum`, `membership status`, the doctor and the panel all use ``read_only_reason`` and ``ClusterView``,
+connections. `quorum`, `status`, the doctor and the panel all use ``read_only_reason`` and ``ClusterView``,
 so that they agree at every moment.
 """
 
@@ -164,10 +164,10 @@ def manual_steps(snapshot: ClusterSnapshot, libvirt_uri: str) -> list[ManualStep
     if unreachable and status is not None and is_isolated_observer(status):
         steps.append(
             ManualStep(
-                "girginosvm membership join --center https://NODE:1996 --token TOKEN --confirm",
+                "girginosvm cluster join --center https://NODE:1996 --token TOKEN --confirm",
                 "only if the cluster works and those nodes were replaced while this one was off. First, on a node of "
-                f"the cluster: girginosvm membership remove {snapshot.addresses.name} --lost, then girginosvm "
-                "membership token create",
+                f"the cluster: girginosvm cluster remove {snapshot.addresses.name} --lost, then girginosvm "
+                "cluster token create",
             )
         )
     elif unreachable and len(unreachable) * 2 >= len(status.voters if status else ()):

@@ -278,7 +278,7 @@ def center_notes(centers: tuple[CenterRow, ...], names: dict[str, str], node: st
         if center.node == node:
             continue
         alternative = (
-            f"; to use this node instead: girginosvm center promote --bind {center.bind} "
+            f"; to use this node instead: girginosvm cluster center promote --bind {center.bind} "
             f"--public-url {center.public_url}"
         )
         notes.append(
@@ -318,7 +318,7 @@ def _check_proof(request: RecoverCluster, report: Recovery) -> str:
 
 def _next_command(report: Recovery) -> str:
     """The operator's next command after the recovery."""
-    return "girginosvm membership token create" if report.rejoin else "girginosvm membership status"
+    return "girginosvm cluster token create" if report.rejoin else "girginosvm status"
 
 
 def _describe_voter(member: str, facts: RecoveryFacts) -> str:

@@ -22,7 +22,7 @@ from girginosvm.state.reader import Reader
 
 
 class RemovalPreviewer:
-    """Answers the previews of `membership remove` and `membership leave`."""
+    """Answers the previews of `cluster remove` and `cluster leave`."""
 
     def __init__(
         self,
@@ -101,10 +101,10 @@ def _vms_that_move(reader: Reader, member: str) -> list[str]:
 
 
 def _removed_note(preview: responses.RemovalPreview) -> str:
-    """What the preview of `membership leave` shows on a node that the cluster has removed already."""
+    """What the preview of `cluster leave` shows on a node that the cluster has removed already."""
     if not preview.machines:
         return "the cluster has already removed this node"
     return (
         "the cluster has already removed this node. Its VMs keep running, but unmanaged after it has left; "
-        "to keep them managed, join the cluster again instead: girginosvm membership join"
+        "to keep them managed, join the cluster again instead: girginosvm cluster join"
     )

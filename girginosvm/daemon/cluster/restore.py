@@ -223,7 +223,9 @@ def _require_file(name: str) -> Path:
     path = Path(name)
     if "\0" in name or not path.is_absolute() or not os.path.isfile(path):
         raise NotFound(
-            "backup-missing", phrase("there is no file {path} on this host", path=name), hint="girginosvm backup list"
+            "backup-missing",
+            phrase("there is no file {path} on this host", path=name),
+            hint="girginosvm cluster backup list",
         )
     return path
 

@@ -56,15 +56,15 @@ REQUESTS: Final = (
 )
 REJOIN_HINT: Final = phrase("to keep its VMs managed, let it join the cluster again: girginosvm explain member-gone")
 _NEXT_STEPS: Final = (
-    "To keep its VMs managed, let it join again with a new join token: `girginosvm membership join`. To use it on its "
-    "own instead, run `girginosvm membership leave --confirm`: its VMs keep running, but you have to adopt them"
+    "To keep its VMs managed, let it join again with a new join token: `girginosvm cluster join`. To use it on its "
+    "own instead, run `girginosvm cluster leave --confirm`: its VMs keep running, but you have to adopt them"
 )
 REMOVED_NOTICE: Final = f"this node was removed from its cluster, and its data is out of date. {_NEXT_STEPS}"
 DECLARED_LOST_NOTICE: Final = f"the cluster was recovered without this node, and its data is out of date. {_NEXT_STEPS}"
 SPLIT_CLUSTER_NOTICE: Final = (
     "split cluster: {names} was recovered without this node, and now there are two clusters. Changes made in one are "
     "missing in the other. Decide which one to keep, then let each node of the other join it with a join token: "
-    "`girginosvm membership join`"
+    "`girginosvm cluster join`"
 )
 _MEMBERSHIP_TIMEOUT_S: Final = 5.0
 
@@ -216,7 +216,7 @@ class MembershipService:
                         phrase("this node cannot be a witness: it runs VMs, and the setting witness is off"),
                         hint=phrase(
                             "to use it as a witness, set witness = true and restart it; "
-                            "or join it as an ordinary node: girginosvm membership join"
+                            "or join it as an ordinary node: girginosvm cluster join"
                         ),
                     )
                 return await self._join(requests.JoinCluster(center=request.center, token=request.token))
@@ -241,7 +241,7 @@ class MembershipService:
                 return Result(value=await self.status())
 
     async def status(self) -> responses.Membership:
-        """The answer of `membership status`."""
+        """The answer of `status`."""
         snapshot = await self.snapshot()
         releases: ReleaseOverview = await self._query_database(ReleaseOverview.of)
         keys: service.OldKeys = await self._query_database(service.old_keys)
@@ -368,5 +368,5 @@ def old_keys_problem(keys: service.OldKeys) -> list[str]:
     removed, waits = ", ".join(keys.removed), ", ".join(keys.waits)
     return [
         f"the cluster still accepts the keys of the removed node {removed}, since {waits} does not have the new keys "
-        f"yet. Start {keys.waits[0]}, or remove it as well: `girginosvm membership remove {keys.waits[0]} --lost`"
+        f"yet. Start {keys.waits[0]}, or remove it as well: `girginosvm cluster remove {keys.waits[0]} --lost`"
     ]

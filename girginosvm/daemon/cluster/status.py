@@ -1,4 +1,4 @@
-"""Build the answer of `membership status`: members, voters, feature level and problems. Pure."""
+"""Build the answer of `status`: members, voters, feature level and problems. Pure."""
 
 from __future__ import annotations
 

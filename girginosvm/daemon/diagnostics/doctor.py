@@ -101,7 +101,7 @@ class Doctor:
         self._database_due_ms = 0
 
     async def handle(self, request: AgentRequest, caller: Caller) -> Result:
-        """Answer `doctor`, `quorum`, `incident` or `vm local`."""
+        """Answer `doctor`, `quorum`, `incident` or `vm list --local`."""
         if caller.actor is None:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)

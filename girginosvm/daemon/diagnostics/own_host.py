@@ -90,7 +90,7 @@ class OwnHost:
         return await self._describe(_Answers(problem=f"the host did not answer within {_WAIT_S:g} s"))
 
     async def list_vms(self) -> LocalVms:
-        """Return the answer of `vm local`."""
+        """Return the answer of `vm list --local`."""
         view = await self.view()
         items = [
             LocalVm(

@@ -124,7 +124,7 @@ class Installer:
             raise Conflict(
                 "install-member",
                 phrase("{address} is already node {node} of this cluster", address=address, node=node),
-                hint=phrase("there is nothing to install; to see the nodes: girginosvm membership status"),
+                hint=phrase("there is nothing to install; to see the nodes: girginosvm status"),
             )
         others = [name for member in membership.get("members", ()) if (name := member.get("name")) != node]
         if others:
@@ -136,7 +136,7 @@ class Installer:
                     node=node,
                     others=", ".join(map(str, others[:5])),
                 ),
-                hint=phrase("let it leave that cluster first; on the host, run: girginosvm membership leave"),
+                hint=phrase("let it leave that cluster first; on the host, run: girginosvm cluster leave"),
             )
         host_name = (await self._host.run("uname", "-n")).output.strip().partition(".")[0].lower()
         await self._cluster.check_free(self._options.node_name or host_name)

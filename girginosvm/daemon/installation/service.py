@@ -119,7 +119,9 @@ class InstallationService:
                         "this node knows no installation {installation}; it forgets them when it restarts",
                         installation=request.installation[:64],
                     ),
-                    hint=phrase("girginosvm installation list; the event log has the results: girginosvm event list"),
+                    hint=phrase(
+                        "girginosvm cluster installation list; the event log has the results: girginosvm event list"
+                    ),
                 )
             case _:
                 return Result(value=self._list())
@@ -264,7 +266,7 @@ class InstallationService:
             raise Conflict(
                 "install-running",
                 phrase("an installation on {ip} is running already", ip=ip),
-                hint=phrase("to see it: girginosvm installation list"),
+                hint=phrase("to see it: girginosvm cluster installation list"),
             )
         if len(self._busy) >= MAX_RUNNING:
             raise Unavailable(
@@ -272,7 +274,7 @@ class InstallationService:
                 phrase(
                     "{max_running} installations are running on this node, which is the limit", max_running=MAX_RUNNING
                 ),
-                hint=phrase("wait until one has ended: girginosvm installation list"),
+                hint=phrase("wait until one has ended: girginosvm cluster installation list"),
                 retry_after_s=30,
             )
         self._busy.append(ip)
@@ -377,7 +379,7 @@ def _check_free(rows: tuple[MemberRow, ...], target: ssh.Target, name: str) -> N
                     address=target.address,
                 ),
                 hint=phrase(
-                    "if that host was installed again, first run: girginosvm membership remove {name} --lost",
+                    "if that host was installed again, first run: girginosvm cluster remove {name} --lost",
                     name=row.name,
                 ),
             )

@@ -6,7 +6,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database
 
-STATUS_HINT: Final = "girginosvm node upgrade status"
+STATUS_HINT: Final = "girginosvm node run status"
 _IN_TURN: Final = (
     "SELECT node FROM host_turn, host_run WHERE state NOT IN ('cancelled', 'done') AND NOT has_failed "
     "AND step NOT IN ('check', 'waiting', 'done')"
@@ -59,5 +59,5 @@ def require_no_turn(db: Database, node: str) -> None:
 def active_error() -> Conflict:
     """Return the refusal of a command that has to wait for the run."""
     detail = phrase("a run that upgrades, reboots or changes hosts has not ended")
-    hint = phrase("girginosvm node upgrade status shows it, and node upgrade cancel ends it")
+    hint = phrase("girginosvm node run status shows it, and node run cancel ends it")
     return Conflict("host-run-active", detail, hint=hint)

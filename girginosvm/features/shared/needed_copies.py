@@ -60,5 +60,5 @@ def needed_copy_error(vm_name: str, node_name: str, standby_name: str) -> Safety
             node=node_name,
             standby=standby_name,
         ),
-        hint=phrase("repair that copy and wait until it has caught up: girginosvm drbd recover {name}", name=vm_name),
+        hint=phrase("repair that copy and wait until it has caught up: girginosvm ha repair {name}", name=vm_name),
     )

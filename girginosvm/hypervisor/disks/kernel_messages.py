@@ -1,4 +1,4 @@
-"""Patterns for what Linux 6.12 logs about failing disks, shared by `storage health` and `doctor logs`.
+"""Patterns for what Linux 6.12 logs about failing disks, shared by `status --storage` and `doctor logs`.
 
 Each matches from the first character of a message. The comments name the files of the kernel that have the wording.
 """
@@ -25,7 +25,7 @@ FAILED_REQUEST: Final = _request_error(
 )
 # A thin volume of a SAN has no more space behind it.
 REQUEST_WITHOUT_SPACE: Final = _request_error("critical space allocation")
-# `storage health` sees these in sysfs instead.
+# `status --storage` sees these in sysfs instead.
 LOST_DISK: Final = (
     r"sd [\d:]+: (?:Device offlined - not ready|rejecting I/O to (?:offline|dead) device)",  # drivers/scsi/scsi_*.c
     r"nvme nvme\d+: Disabling device after reset failure",  # drivers/nvme/host/pci.c

@@ -193,7 +193,7 @@ class ProposalQueue:
 
 def _no_leader_error() -> NoQuorum:
     hint = phrase(
-        "girginosvm quorum shows which voting nodes are unreachable: "
+        "girginosvm status --quorum shows which voting nodes are unreachable: "
         "start them, or repair the network. Only if most of them are lost for good: girginosvm cluster recover"
     )
     detail = phrase("the change was not made: the cluster has no leader")

@@ -176,12 +176,13 @@ def _quorum_available_error(view: RecoveryView) -> RecoveryRejected:
         return RecoveryRejected(
             "recover-needless",
             f"the cluster has a quorum and needs no recovery: {connected}",
-            "to remove a node that is lost for good: girginosvm membership remove NODE --lost",
+            "to remove a node that is lost for good: girginosvm cluster remove NODE --lost",
         )
     return RecoveryRejected(
         "recover-needless",
         f"{connected}, which is enough for a quorum, although there is no leader: a node may hang",
-        "run girginosvm quorum on those nodes. If they have a leader, this node follows it soon. If a node does not "
+        "run girginosvm status --quorum on those nodes. If they have a leader, this node follows it soon. If a "
+        "node does not "
         "answer, restart its Raft service (systemctl restart girginosvm-raft), then repeat the command",
     )
 
@@ -197,7 +198,7 @@ def _check_longer_log(
             return RecoveryRejected(
                 "recover-unheard",
                 f"{name} is running, but does not report the end of its log: it may have newer changes than this node",
-                f"check it: girginosvm health, on {name}",
+                f"check it: girginosvm status --health, on {name}",
             )
         if (last_entry.term, last_entry.index) > (own_term, own_index):
             return RecoveryRejected(

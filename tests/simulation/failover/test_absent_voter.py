@@ -101,7 +101,7 @@ def test_hold_after_failure_of_witness_and_host_names_the_command_that_ends_it()
             ExplainFailover(vm=vm).fetch(reader).decision,
             cluster.engine.event_texts("vm.failover-held")[-1],
         ):
-            assert "girginosvm drbd promote" in text
+            assert "girginosvm vm recover --from-replica" in text
             assert "voting node was away (third)" in text
 
     simulate(scenario)

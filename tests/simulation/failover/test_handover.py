@@ -157,7 +157,7 @@ def test_unprotected_vm_of_a_host_without_drbd_needs_a_promotion():
         await boot_without_drbd(cluster, vm)
         with pytest.raises(Problem) as refusal:
             cluster.run(MigrateVm(vm=vm))
-        assert "drbd promote web" in refusal.value.hint
+        assert "vm recover --from-replica web" in refusal.value.hint
         cluster.run(PromoteReplica(vm=vm))
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 40)
 

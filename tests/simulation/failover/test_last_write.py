@@ -58,7 +58,7 @@ def test_user_ends_the_wait_after_a_split_brain_and_no_write_is_lost():
         await cluster.run_for(140)
         assert has_split_brain(cluster, vm)
         assert (node_of(cluster, vm), cluster.answering(vm)) == (cluster.second, [])
-        assert "girginosvm drbd recover web --force" in problem_of_copy(cluster)
+        assert "girginosvm ha repair web --force" in problem_of_copy(cluster)
         cluster.run(RecoverReplicas(vm=vm, force=True))
         await cluster.wait_until(lambda: cluster.is_protected(vm), 90)
 

@@ -162,7 +162,7 @@ def test_user_can_let_the_vm_start_without_the_last_write(choice):
         await lose_last_write(cluster, vm)
         cluster.acknowledged[vm] -= 1
         if choice == "force":
-            assert "girginosvm drbd recover web --force" in problem_of_copy(cluster)
+            assert "girginosvm ha repair web --force" in problem_of_copy(cluster)
             cluster.run(RecoverReplicas(vm=vm, force=True))
         else:
             cluster.run(SetSafeguard(safeguard="last-write", enabled=False))

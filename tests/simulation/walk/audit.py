@@ -141,7 +141,7 @@ class Audit:
             request.subjects.add((event.kind, event.subject_id))
             if (event.actor_address, event.why) != (request.user.address, request.reason):
                 yield f"{event.kind} of {event.actor} has address {event.actor_address!r} and reason {event.why!r}"
-        # For a protected VM, `ha unprepare` logs the end of the protection in place of the request.
+        # For a protected VM, `ha unprotect` logs the end of the protection in place of the request.
         is_unprepare = request and (request.command, event.kind) == ("UnprepareVm", "vm.unprotected")
         kind = "vm.unreplicate-asked" if is_unprepare else event.kind
         for result, beginnings in _BEGINNINGS.items():

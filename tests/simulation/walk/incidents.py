@@ -303,12 +303,12 @@ def end_faults(cluster):
 
 
 def take_disk_away(cluster, disk):
-    """Do what an administrator does after `storage disk forget`."""
+    """Do what an administrator does after `storage disk delete --keep-data`."""
     host = cluster.host_with(disk)
     host.volumes.delete(host.path(disk.path))
 
 
 def take_host_away(cluster, name):
-    """Do what an administrator does after `membership remove`."""
+    """Do what an administrator does after `cluster remove`."""
     cluster.node(name).lose_power()
     cluster.nodes.remove(cluster.node(name))

@@ -120,7 +120,7 @@ def test_refusal_names_the_way_out_when_the_only_current_copy_fails_after_a_fail
         await run.do("break_disks", node="h2")
         assert await run.do("RevertSnapshot", vm="web", snapshot="before") == ""
         await step(run, "wait", seconds=1)
-        assert "girginosvm drbd recover web --discard h1 --force" in run.last_hint
+        assert "girginosvm ha repair web --discard h1 --force" in run.last_hint
         await step(run, "StartVm", vm="web")
         assert (run.find_vm("web").node, run.find_vm("web").state) == ("h2", "running")
 
@@ -164,7 +164,7 @@ def test_drill_fails_soon_if_its_way_back_is_refused_and_the_vm_returns_later():
         assert await run.do("StartDrill", vm="web", depth="switch") == ""
         await until(lambda: run.find_vm("web").node == "h2")
         await step(run, "MigrateVm", vm="db", target="h1")
-        assert results(run) == {"switch": "the VM has not returned; girginosvm node evacuation h1 says why"}
+        assert results(run) == {"switch": "the VM has not returned; girginosvm node maintenance status h1 says why"}
         await step(run, "DestroyVm", vm="db", force=True)
         await step(run, "wait", seconds=65)
         assert run.find_vm("web").node == "h1"

@@ -91,7 +91,7 @@ def test_vm_waits_for_the_other_copy_if_all_hosts_lose_power_before_a_failed_cop
         await run.do("break_disks", node="h1")
         await run.do("cut_all_power", first="h1", seconds=45)
         assert run.find_vm("web").state == "starting"
-        assert "girginosvm drbd recover web --force" in copy_on(run, "h1").problem
+        assert "girginosvm ha repair web --force" in copy_on(run, "h1").problem
 
     run_sequence(sequence)
 

@@ -26,7 +26,7 @@ def test_vm_passes_each_drill_but_has_nothing_to_compare(pool):
     async def sequence(run):
         await step(run, "add_shared_pools")
         await create_vm(run, pool)
-        assert "girginosvm ha prepare" in what_if(run, "h1")
+        assert "girginosvm ha protect" in what_if(run, "h1")
         assert await run.do("StartDrill", vm="db") == "not-replicated"
         await run.do("ArmHa")
         await step(run, "PrepareVm", vm="db", target="h2")

@@ -96,7 +96,7 @@ class EncryptedPair:
         return EncryptionSpec(node=host.name, tunnels=tunnels, is_enforced=True, guest_mtu=VPC_MTU)
 
     async def encrypt(self) -> None:
-        """Take the steps of `cluster encryption on`."""
+        """Take the steps of `cluster encryption set --enabled`."""
         specs = await asyncio.gather(self.spec(0), self.spec(1))
         for is_enforced in (False, True):
             specs = [replace(spec, is_enforced=is_enforced) for spec in specs]

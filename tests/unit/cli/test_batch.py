@@ -117,7 +117,7 @@ def test_several_vms_are_one_request_with_a_line_for_each(agent: Any, run_cli: C
     result = run_cli("vm start a b")
     assert (result.code, result.stdout) == (5, "a: done\n")
     assert "b: VM b is being deleted (vm-doomed)" in result.stderr
-    assert "girginosvm operation results all" in result.stderr
+    assert "girginosvm operation show --results all" in result.stderr
     assert [request.path for request in agent.requests if request.method == "POST"] == ["/v1/batches/start"]
 
 

@@ -62,18 +62,18 @@ def test_quorum_without_agent_exits_with_7_and_hint(run_cli: Callable[..., Any],
 
 @pytest.mark.parametrize(("worst", "code"), [("ok", 0), ("warn", 1), ("fail", 2), ("another", 2)])
 def test_doctor_exit_code_follows_worst_check(agent: Any, run_cli: Callable[..., Any], worst: str, code: int) -> None:
-    check = {"name": "raft", "state": worst, "says": "n1 leads", "next": "girginosvm quorum"}
+    check = {"name": "raft", "state": worst, "says": "n1 leads", "next": "girginosvm status --quorum"}
     agent.on("GET", "/v1/doctor", (200, {"verdict": worst, "node": "n1", "checks": [check]}))
     result = run_cli("doctor")
     assert (result.code, result.stderr) == (code, "")
     lines = result.stdout.splitlines()
-    assert lines[-2:] == [f"{worst}  raft  n1 leads", f"{' ' * len(worst)}        next: girginosvm quorum"]
+    assert lines[-2:] == [f"{worst}  raft  n1 leads", f"{' ' * len(worst)}        next: girginosvm status --quorum"]
     assert run_cli("doctor -f json").code == code
 
 
 def test_error_hint_depends_on_code_before_family() -> None:
     error = error_from_response(503, {"code": "no-fresh-read", "family": "Busy", "detail": "not in time"})
-    assert "girginosvm quorum" in error.hint
+    assert "girginosvm status --quorum" in error.hint
     assert error_from_response(503, {"code": "starting", "family": "Busy"}).hint == "retry in a few seconds"
 
 

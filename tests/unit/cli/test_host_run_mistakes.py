@@ -30,7 +30,7 @@ def test_percent_sign_is_refused_where_the_number_is_no_percentage():
     ("line", "family", "code", "hint"),
     [
         ("node upgrade stop", "Missing", "member-missing", "girginosvm node run"),
-        ("node reboot h9", "Missing", "member-missing", "girginosvm quorum"),
+        ("node reboot h9", "Missing", "member-missing", "girginosvm status --quorum"),
         ("node interface set eth0 --mtu 9000", "Invalid", "request-invalid", "node interface set --help"),
     ],
 )

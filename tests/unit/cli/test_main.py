@@ -274,7 +274,7 @@ def test_error_breaks_between_words_on_a_terminal_and_keeps_its_command_whole(
     agent: Any, run_cli: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "60")
-    command = "girginosvm membership remove node.example.org --lost"
+    command = "girginosvm cluster remove node.example.org --lost"
     detail, hint = "the node of this VM is unreachable, " * 3, f"if that host is lost for good: {command}; or wait"
     agent.on("GET", "/v1/vms/web01", (409, {"code": "node-unheard", "detail": detail, "hint": hint}))
     piped, lines = run_cli("vm show web01").stderr, run_cli("vm show web01", terminal=True).stderr.splitlines()

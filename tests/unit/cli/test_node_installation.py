@@ -48,7 +48,7 @@ def test_installation_continues_after_timeout(agent: Any, run_cli: Callable[...,
     agent.on("POST", "/v1/installations", (202, installation("copy")))
     result = run_cli("node install 192.0.2.12 --password secret --timeout 0")
     assert result.code == 11
-    assert "girginosvm installation show i1" in result.stderr
+    assert "girginosvm cluster installation show i1" in result.stderr
 
 
 @pytest.mark.parametrize("answer", ["y", "n"])

@@ -42,7 +42,7 @@ function deleteKey(key) {
     title: t("saved-keys.delete.title", key),
     danger: true,
     button: t("saved-keys.delete.do", key),
-    equivalent: { line: `girginosvm ssh-key delete ${key.id}`, method: "DELETE", path },
+    equivalent: { line: `girginosvm user ssh-key delete ${key.id}`, method: "DELETE", path },
     body: [h("p", {}, t("saved-keys.delete.say"))],
     action: () => send("DELETE", path),
   });

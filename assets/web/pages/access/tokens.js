@@ -18,7 +18,7 @@ function revoke(token) {
     title: t("revoke.title", { name: token.name }),
     danger: true,
     button: t("revoke.do", { name: token.name }),
-    equivalent: { line: `girginosvm token revoke ${token.name}`, method: "DELETE", path },
+    equivalent: { line: `girginosvm token delete ${token.name}`, method: "DELETE", path },
     body: [h("p", {}, t("revoke.say"))],
     async action() {
       await send("DELETE", path);

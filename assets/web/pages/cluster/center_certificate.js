@@ -104,7 +104,7 @@ function setFromFiles() {
     title: t("certificate.set.title"),
     button: t("certificate.set.do"),
     equivalent: (form) => ({
-      line: `girginosvm center certificate set --cert ${nameOf(form, "cert")} --key ${nameOf(form, "key")}`,
+      line: `girginosvm cluster certificate set --cert ${nameOf(form, "cert")} --key ${nameOf(form, "key")}`,
       method: "POST",
       path: PATH,
       body: { cert: "…", key: "…" },
@@ -127,7 +127,7 @@ function removeCertificate() {
     title: t("certificate.rm.title"),
     danger: true,
     button: t("certificate.rm.do"),
-    equivalent: { line: "girginosvm center certificate rm --yes", method: "DELETE", path: PATH, body: {} },
+    equivalent: { line: "girginosvm cluster certificate delete --yes", method: "DELETE", path: PATH, body: {} },
     body: [h("p", {}, t("certificate.rm.say"))],
     async action() {
       await send("DELETE", PATH);

@@ -17,7 +17,7 @@ function revoke({ id }, redraw) {
     title: t("invited.title", { id }),
     danger: true,
     button: t("invited.do"),
-    equivalent: { line: `girginosvm membership token revoke ${id}`, method: "DELETE", path },
+    equivalent: { line: `girginosvm cluster token delete ${id}`, method: "DELETE", path },
     body: [h("p", {}, t("invited.say"))],
     async action() {
       await send("DELETE", path);

@@ -25,12 +25,16 @@ const copyButton = (text) =>
 
 /** Create a token that lets one node join. */
 export const createJoinToken = () =>
-  confirmToken("token.join.say", ({ command }) => ({ command, run: t("token.join.run"), also: t("token.join.panel") }));
+  confirmToken("token.join.say", ({ command }) => ({
+    command: command.replace("membership join", "cluster join"),
+    run: t("token.join.run"),
+    also: t("token.join.panel"),
+  }));
 
 /** Create a token for a small host that only votes. */
 export const createWitnessToken = () =>
   confirmToken("witness.say", ({ command }) => ({
-    command: command.replace("membership join", "witness add"),
+    command: command.replace("membership join", "cluster join --witness"),
     run: t("witness.run"),
     also: t("witness.panel"),
   }));
@@ -40,7 +44,7 @@ function confirmToken(textKey, commandOf) {
   confirm({
     title: t(textKey === "witness.say" ? "witness.title" : "token.join.title"),
     button: t("token.join.do"),
-    equivalent: { line: "girginosvm membership token create", method: "POST", path, body: {} },
+    equivalent: { line: "girginosvm cluster token create", method: "POST", path, body: {} },
     body: [h("p", {}, t(textKey))],
     async action() {
       const token = await send("POST", path);
@@ -131,7 +135,7 @@ export function removeMember(member) {
     danger: true,
     button: t("member.remove.do", { name: member.name }),
     equivalent: (form) => ({
-      line: `girginosvm membership remove ${member.name}${form.has("lost") ? " --lost" : ""}`,
+      line: `girginosvm cluster remove ${member.name}${form.has("lost") ? " --lost" : ""}`,
       method: "DELETE",
       path,
       body: { lost: form.has("lost") },
@@ -171,7 +175,7 @@ export function promoteCenter(member, center) {
     title: t("center.promote.title", { name: member.name }),
     button: t("center.promote.do", { name: member.name }),
     equivalent: (form) => ({
-      line: `girginosvm center promote --node ${member.name} --bind ${form.get("bind")} --public-url ${form.get("public_url")}`,
+      line: `girginosvm cluster center promote --node ${member.name} --bind ${form.get("bind")} --public-url ${form.get("public_url")}`,
       method: "POST",
       path,
       body: requestBody(form),
@@ -197,7 +201,7 @@ export function demoteCenter(member, center) {
     title: t("center.demote.title", { name: member.name }),
     danger: true,
     button: t("center.demote.do", { name: member.name }),
-    equivalent: { line: `girginosvm center demote --node ${member.name} --confirm`, method: "POST", path, body },
+    equivalent: { line: `girginosvm cluster center demote --node ${member.name} --confirm`, method: "POST", path, body },
     body: [
       h("p", {}, t("center.demote.say")),
       impactList([["overview", center.public_url, center.bind, t("center.closes")]]),

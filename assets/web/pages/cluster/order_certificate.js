@@ -18,7 +18,7 @@ export function orderCertificate(holder, text, { email = "", directory = "" }) {
   const shownBody = (form) => withoutSecrets(requestBody(form), { eab_hmac_key: { isSecret: true } });
   const line = ({ email: address, directory: url, agree_tos: agrees, eab_kid: kid }) =>
     [
-      `girginosvm ${holder} certificate acme`,
+      `girginosvm ${holder === "center" ? "cluster" : holder} certificate set --acme`,
       address && `--email ${address}`,
       url && `--directory ${url}`,
       agrees && "--agree-tos",

@@ -69,7 +69,7 @@ export function setReplaceAfter() {
 /** `verb`: pause, resume or unflap. */
 export function changeFailover(vm, verb) {
   confirmChange(verb, { name: vm.name }, () => ({
-    line: `girginosvm ha ${verb} ${vm.name}`,
+    line: `girginosvm ha set ${vm.name} --${verb === "unflap" ? "end-hold" : verb}`,
     path: path(vm, `ha/${verb}`),
   }));
 }

@@ -20,7 +20,7 @@ export function replicate(vm, old = null) {
     title: t(`${verb}.title`, values),
     button: t(`${verb}.do`),
     equivalent: (form) => ({
-      line: `girginosvm ha prepare ${vm.name}${target.flags(form)}${failoverOnly.checked ? " --failover-only" : ""}`,
+      line: `girginosvm ha protect ${vm.name}${target.flags(form)}${failoverOnly.checked ? " --failover-only" : ""}`,
       method: "POST",
       path: path(vm, "replicas"),
       body: requestBody(form),
@@ -40,7 +40,7 @@ export function endReplication(vm, row) {
   confirm({
     title: t("unreplicate.title", { name: vm.name }),
     button: t("unreplicate.do"),
-    equivalent: { line: `girginosvm ha unprepare ${vm.name}`, method: "DELETE", path: path(vm, "replicas") },
+    equivalent: { line: `girginosvm ha unprotect ${vm.name}`, method: "DELETE", path: path(vm, "replicas") },
     body: [
       h("p", {}, t("unreplicate.say", { name: vm.name, node: vm.node })),
       other && h("p", { class: "also" }, t("unreplicate.deleted", { node: other })),
@@ -59,7 +59,7 @@ export function takeOver(vm, row) {
     nameLabel: (name) => t("takeover.type", { name, old }),
     danger: true,
     button: t("takeover.do", values),
-    equivalent: { line: `girginosvm drbd promote ${vm.name}`, method: "POST", path: path(vm, "replicas/promote") },
+    equivalent: { line: `girginosvm vm recover --from-replica ${vm.name}`, method: "POST", path: path(vm, "replicas/promote") },
     body: [
       h(
         "div",
@@ -80,7 +80,7 @@ export function attachCopies(vm) {
   confirm({
     title: t("attach-copy.title", { name: vm.name }),
     button: t("attach-copy.do"),
-    equivalent: { line: `girginosvm drbd recover ${vm.name}`, ...request },
+    equivalent: { line: `girginosvm ha repair ${vm.name}`, ...request },
     body: [h("p", {}, t("attach-copy.say"))],
     async action() {
       await send(request.method, request.path, request.body);
@@ -116,7 +116,7 @@ export function chooseCopy(vm, row) {
     danger: true,
     button: t("discard.do"),
     equivalent: (form) => ({
-      line: `girginosvm drbd recover ${vm.name} --discard ${form.get("discard")}`,
+      line: `girginosvm ha repair ${vm.name} --discard ${form.get("discard")}`,
       method: "POST",
       path: "/v1/replicas/reconnect",
       body: requestBody(form),

@@ -40,7 +40,7 @@ function moduleLine(module) {
   const { name, expires, enabled } = module;
   const dialog = (action, key, fixed = {}) =>
     keyedDialog(action, key, module, { fixed: { module: name, ...fixed }, formOptions: { only: [] } });
-  const install = () => fileDialog("licence-set", module, `/v1/modules/${name}/license`, `module license ${name}`);
+  const install = () => fileDialog("licence-set", module, `/v1/modules/${name}/license`, `cluster module set --license ${name}`);
   const lapse = enabled && module.problem && (translateMessage(module.problem_said) ?? module.problem);
   return line(
     name,
@@ -74,7 +74,7 @@ export function modulesPage() {
     lines: (modules) => modules.map(moduleLine),
     button: () =>
       moreMenu(t("module.key"), [
-        ["vendor-key-set", "module.change", () => fileDialog("vendor-key-set", {}, "/v1/modules/key", "module key set")],
+        ["vendor-key-set", "module.change", () => fileDialog("vendor-key-set", {}, "/v1/modules/key", "cluster module key set")],
         ["key-rm", "module.change", () => keyedDialog("RemoveVendorKey", "key-rm", {}), true],
       ]),
     note: t("module.note"),

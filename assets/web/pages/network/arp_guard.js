@@ -16,7 +16,7 @@ function pin(net) {
   function request(fields) {
     const [ip, macs, force] = [fields.get("ip").trim(), fields.get("macs").match(/[^\s,]+/g) ?? [], fields.has("force")];
     const flags = [ip && `--address ${quote(ip)}`, ...macs.map((mac) => `--mac ${quote(mac)}`), force && "--force"];
-    const line = [`girginosvm arpguard pin --bridge ${net.name}`, ...flags].filter(Boolean).join(" ");
+    const line = [`girginosvm net gateway pin --bridge ${net.name}`, ...flags].filter(Boolean).join(" ");
     return { method: "POST", path: "/v1/arpguard/pins", body: { bridge: net.id, ip, macs, force }, line };
   }
   confirm({
@@ -43,7 +43,7 @@ function unpin(net, ip) {
     body: h("p", {}, t("unpin.say")),
     button: t("unpin.do", { ip }),
     danger: true,
-    equivalent: { method: "POST", path, body, line: `girginosvm arpguard unpin --bridge ${net.name} --address ${ip}` },
+    equivalent: { method: "POST", path, body, line: `girginosvm net gateway pin --undo --bridge ${net.name} --address ${ip}` },
     action: async () => toast(t("unpin.done", await send("POST", path, body))),
   });
 }

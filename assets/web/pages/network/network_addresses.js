@@ -19,7 +19,7 @@ const changeButton = (...parts) => writeButton(smallButton(...parts), "network.c
 function reserve(net) {
   function request(fields) {
     const [address, note] = [fields.get("address").trim(), fields.get("note")];
-    const line = `girginosvm ipam reserve ${net.name} ${quote(address)}${note && ` --notes ${quote(note)}`}`;
+    const line = `girginosvm net address reserve ${net.name} ${quote(address)}${note && ` --notes ${quote(note)}`}`;
     return { method: "POST", path: pathOf(net, "reserve"), body: { address, note }, line };
   }
   const input = textInput("address");
@@ -42,7 +42,7 @@ function release(net, address) {
     title: t("release.title", body),
     body: h("p", {}, t("release.say")),
     button: t("release.do", body),
-    equivalent: { method: "POST", path, body, line: `girginosvm ipam release ${net.name} ${address}` },
+    equivalent: { method: "POST", path, body, line: `girginosvm net address release ${net.name} ${address}` },
     action: async () => toast(t("release.done", await send("POST", path, body))),
   });
 }

@@ -32,7 +32,7 @@ export function importNetworks() {
     button: t("net-import.do"),
     body: [h("p", {}, t("net-import.say")), labelled(t("field.file"), file), labelled(t("net-import.list"), text)],
     equivalent: () => ({
-      line: `girginosvm net pool add --file ${quote(file.files[0]?.name ?? "FILE")}`,
+      line: `girginosvm net create --file ${quote(file.files[0]?.name ?? "FILE")}`,
       method: "POST",
       path: PATH,
       body: { document: text.value },

@@ -107,14 +107,14 @@ function maintenanceOptions(node) {
   const maintenance = { path: nodePath(node, "maintenance"), line: `node maintenance on ${node.name}` };
   const options = {
     cordon: isAllowed("node.cordon") &&
-      !hasCordon(node, "person") && { path: nodePath(node, "cordon"), line: `node cordon ${node.name}` },
+      !hasCordon(node, "person") && { path: nodePath(node, "cordon"), line: `node maintenance on --cordon ${node.name}` },
     maintain: mayMaintain && { ...maintenance, movesVms: true },
     "maintain-keep": mayMaintain && { ...maintenance, line: `${maintenance.line} --keep-vms`, body: () => ({ keep_vms: true }) },
     drain: isAllowed("membership.drain") &&
       member?.drained === false &&
       !isSingleNode() && {
         path: "/v1/membership/drain",
-        line: `membership drain --node ${node.name}`,
+        line: `node maintenance on --drain --node ${node.name}`,
         body: () => ({ node: node.name }),
         movesVms: true,
       },
@@ -153,7 +153,7 @@ export function startMaintenance(node, preferred = isSingleNode() ? "maintain-ke
 const uncordon = (node) =>
   confirmAction(node, "uncordon", {
     path: nodePath(node, "uncordon"),
-    line: `node uncordon ${node.name}`,
+    line: `node maintenance off --cordon ${node.name}`,
     notes: [otherCordonsText(node, "person")],
   });
 /** End maintenance. */
@@ -169,7 +169,7 @@ export const endMaintenance = (node) =>
 export const undrain = (node) =>
   confirmAction(node, "undrain", {
     path: "/v1/membership/undrain",
-    line: `membership undrain --node ${node.name}`,
+    line: `node maintenance off --drain --node ${node.name}`,
     body: () => ({ node: node.name }),
     plan: evacuationPlan(node, { ends: true }),
     notes: [returnLaterText(node, "drain")],
@@ -197,7 +197,7 @@ function setLeaderPreference(node) {
   );
   confirmAction(node, "lead", {
     path: "/v1/membership/lead",
-    line: (form) => `membership lead --node ${node.name} --order ${form.get("order")}`,
+    line: (form) => `node set --node ${node.name} --leader ${form.get("order")}`,
     body: (form) => ({ node: node.name, order: form.get("order") }),
     fields: [field],
   });
@@ -227,7 +227,7 @@ function setFailureDomain(node) {
   );
   confirmAction(node, "locate", {
     path: nodePath(node, "domain"),
-    line: (form) => `node domain ${node.name} --domain ${quote(form.get("domain")) || "''"}`,
+    line: (form) => `node set ${node.name} --domain ${quote(form.get("domain")) || "''"}`,
     body: (form) => ({ domain: form.get("domain").trim() }),
     fields: [field],
   });
@@ -252,7 +252,7 @@ export function leaveCluster(member) {
     name: member.name,
     danger: true,
     button: t("leave.do", { name: member.name }),
-    equivalent: { line: "girginosvm membership leave --confirm", method: "POST", path, body },
+    equivalent: { line: "girginosvm cluster leave --confirm", method: "POST", path, body },
     body: [
       h("p", {}, t("leave.say")),
       impactList([

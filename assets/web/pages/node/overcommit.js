@@ -27,7 +27,7 @@ function overcommitDialog(row, { kind, command, max }) {
       h("label", { class: "field" }, h("span", {}, t("overcommit.percent", { max: number(max) })), input),
     ],
     equivalent: (form) => ({
-      line: `girginosvm ${command} ${row.name} --percent ${body(form).percent}`,
+      line: `girginosvm ${command} ${row.name} --overcommit ${body(form).percent}`,
       method: "POST",
       path,
       body: body(form),
@@ -42,10 +42,10 @@ function overcommitDialog(row, { kind, command, max }) {
   input.focus();
 }
 
-export const overcommitMemory = (node) => overcommitDialog(node, { kind: "nodes", command: "node overcommit", max: 400 });
+export const overcommitMemory = (node) => overcommitDialog(node, { kind: "nodes", command: "node set", max: 400 });
 
 export const overcommitPool = (pool) =>
-  overcommitDialog(pool, { kind: "pools", command: "storage pool overcommit", max: 1000 });
+  overcommitDialog(pool, { kind: "pools", command: "storage pool set", max: 1000 });
 
 /** The overcommit of a node or a pool as a text, which is empty if it has none. */
 export const overcommitText = (row) =>

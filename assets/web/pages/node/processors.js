@@ -95,9 +95,9 @@ function changeDefault(present, models, show) {
   choice.value = present;
   const request = (form) =>
     form.get("cpu_model") === HOST
-      ? { line: "girginosvm cpu-model reset", method: "DELETE", path: DEFAULT }
+      ? { line: "girginosvm cluster cpu-model set --reset", method: "DELETE", path: DEFAULT }
       : {
-          line: `girginosvm cpu-model set ${form.get("cpu_model")}`,
+          line: `girginosvm cluster cpu-model set ${form.get("cpu_model")}`,
           method: "POST",
           path: DEFAULT,
           body: { cpu_model: form.get("cpu_model") },

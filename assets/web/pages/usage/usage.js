@@ -53,7 +53,7 @@ export function usageSection(owner, name) {
     if (!answer.items.length) return body.append(h("p", { class: "muted pad" }, t("usage.none")));
     const columns = answer.items.some((row) => row.device_hours) ? [...HOURS, "device_hours"] : HOURS;
     const titles = [t("usage.object"), ...[...columns, "received", "sent"].map((column) => t(`usage.col.${column}`))];
-    const line = `girginosvm usage list --${Object.keys(owner)[0]} ${name} --since ${period.from} --until ${period.to}`;
+    const line = `girginosvm customer usage --${Object.keys(owner)[0]} ${name} --since ${period.from} --until ${period.to}`;
     const note = t(answer.next ? "usage.more" : "usage.export", { n: MAX_ROWS });
     body.append(
       figures(t("usage"), titles, answer.items.map((row) => cells(row, columns))),

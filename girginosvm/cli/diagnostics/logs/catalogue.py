@@ -52,7 +52,7 @@ CAUSES: Final = (
     Cause(
         code="io-error",
         is_critical=True,
-        next="girginosvm storage health",
+        next="girginosvm status --storage",
         patterns=(
             *((Writer.KERNEL, text) for text in (kernel_messages.FAILED_REQUEST, *kernel_messages.LOST_DISK)),
             (
@@ -66,7 +66,7 @@ CAUSES: Final = (
     Cause(
         code="file-system-damaged",
         is_critical=True,
-        next="girginosvm storage health",
+        next="girginosvm status --storage",
         patterns=(
             # fs/xfs/xfs_error.c and xfs_fsops.c. A torn write at the end of the log is usual after a power failure.
             (Writer.KERNEL, rf"{_XFS}(?:Corruption (?:detected|warning|of )|Metadata (?:corruption|CRC error) )"),
@@ -114,7 +114,7 @@ CAUSES: Final = (
     Cause(
         code="disk-full",
         is_critical=True,
-        next="girginosvm storage health",
+        next="girginosvm status --storage",
         patterns=(
             (Writer.QEMU, rf"{_QEMU_IO_ERROR}{_FULL}'"),
             (Writer.LIBVIRT, rf"(?:cannot write data to file|Unable to write to file) '?/\S+: {_FULL}\Z"),
@@ -140,13 +140,13 @@ CAUSES: Final = (
     Cause(
         code="split-brain",
         is_critical=True,
-        next="girginosvm drbd status",
+        next="girginosvm ha status --replicas",
         patterns=((Writer.KERNEL, rf"{_DRBD}Split-Brain detected (?:during attach )?but unresolved"),),
     ),
     Cause(
         code="drbd-module-mismatch",
         is_critical=True,
-        next="girginosvm run-script drbd-reload",
+        next="girginosvm doctor run-script drbd-reload",
         patterns=(
             (Writer.KERNEL, r"drbd\w*: (?:disagrees about version of symbol|Unknown symbol \w+ \(err|version magic ')"),
             # kernel/module/main.c
@@ -177,13 +177,13 @@ CAUSES: Final = (
     Cause(
         code="disk-stalled",
         is_critical=False,
-        next="girginosvm storage health",
+        next="girginosvm status --storage",
         patterns=((Writer.SERVICE, r"raft\.(?:stalled|flush-hangs): "),),
     ),
     Cause(
         code="no-leader",
         is_critical=False,
-        next="girginosvm quorum",
+        next="girginosvm status --quorum",
         patterns=((Writer.SERVICE, r"raft\.no-leader: "),),
     ),
     Cause(
@@ -264,13 +264,13 @@ CAUSES: Final = (
     Cause(
         code="replica-detached",
         is_critical=False,
-        next="girginosvm drbd status",
+        next="girginosvm ha status --replicas",
         patterns=((Writer.EVENT, r"vm\.copy-failed: "),),
     ),
     Cause(
         code="node-lost",
         is_critical=False,
-        next="girginosvm quorum",
+        next="girginosvm status --quorum",
         patterns=((Writer.EVENT, r"(?:node\.away|vm\.(?:failed-over|failover-held|flapping)): "),),
     ),
     Cause(

@@ -248,11 +248,11 @@ class EnableUser(Command, frozen=True, kw_only=True):
     audit="unlock {user}",
     response=UserResult,
     levels=(2,),
-    examples=("girginosvm user unlock ada@example.org",),
+    examples=("girginosvm user set --unlock ada@example.org",),
 )
 class UnlockUser(Command, frozen=True, kw_only=True):
     """After too many wrong passwords or codes, sign-in is blocked for 15 minutes. This command allows it again at once,
-    from all addresses. For a user who was locked with `user disable`, run `user enable`."""
+    from all addresses. For a user who was locked with `user set --no-enabled`, run `user set --enabled`."""
 
     user: UserRef
 

@@ -71,12 +71,12 @@ class ChangeUser(Command, frozen=True, kw_only=True):
     response=UserChanged,
     levels=(3,),
     destructive=True,
-    examples=("girginosvm user rm ada@example.org",),
+    examples=("girginosvm user delete ada@example.org",),
 )
 class RemoveUser(Command, frozen=True, kw_only=True):
     """Deletes the sessions and the second factor, too, and revokes the API and join tokens that the user created.
-    Events and schedules stay. A user of an identity provider gets a new account at the next sign-in; `user disable`
-    prevents that. The last local administrator cannot be deleted."""
+    Events and schedules stay. A user of an identity provider gets a new account at the next sign-in; `user set
+    --no-enabled` prevents that. The last local administrator cannot be deleted."""
 
     user: UserRef
     keep_tokens: KeepTokens = False
@@ -89,7 +89,9 @@ class RemoveUser(Command, frozen=True, kw_only=True):
                 "cannot delete {email}: the locked user could then sign in through the identity provider again",
                 email=account.email,
             )
-            hint = phrase("remove the user at the provider, then: girginosvm user enable {email}", email=account.email)
+            hint = phrase(
+                "remove the user at the provider, then: girginosvm user set --enabled {email}", email=account.email
+            )
             raise Conflict("user-external", detail, hint=hint)
         revoked = () if self.keep_tokens else revoke_tokens_of(tx, account.email)
         tx.event("user.removed", "user", account.id, event_text("user.removed", email=account.email))

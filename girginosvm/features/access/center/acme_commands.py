@@ -66,7 +66,7 @@ class AcmeRequest(Command, frozen=True, kw_only=True):
     response=dict[str, str],
     status=202,
     levels=(2,),
-    examples=("girginosvm center certificate acme --email ops@example.net --agree-tos",),
+    examples=("girginosvm cluster certificate set --acme --email ops@example.net --agree-tos",),
 )
 class OrderCertificate(AcmeRequest, frozen=True, kw_only=True):
     """The certificate is for the names in the public URLs of the centers. The CA opens http://NAME on port 80 to verify

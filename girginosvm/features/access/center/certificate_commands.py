@@ -30,7 +30,7 @@ _MAX_PEM_CHARS: Final = 100_000
     audit="set the certificate of the centers",
     response=StoredCertificate,
     levels=(2,),
-    examples=("girginosvm center certificate set --cert fullchain.pem --key privkey.pem",),
+    examples=("girginosvm cluster certificate set --cert fullchain.pem --key privkey.pem",),
 )
 class SetCertificate(Command, frozen=True, kw_only=True):
     """Browsers and programs then trust the centers without importing the cluster's CA. All centers get the certificate,
@@ -133,7 +133,7 @@ def check_names(reader: Reader | Tx, names: tuple[str, ...]) -> list[str]:
             names=", ".join(names[:5]),
             hosts=", ".join(hosts[:5]),
         )
-        hint = phrase("to change the public URL: girginosvm center promote NODE --public-url URL")
+        hint = phrase("to change the public URL: girginosvm cluster center promote NODE --public-url URL")
         raise Invalid("certificate-unsuitable", detail, hint=hint, errors=(field_error("/cert", detail),))
     return missing
 
@@ -148,7 +148,7 @@ def check_names(reader: Reader | Tx, names: tuple[str, ...]) -> list[str]:
     levels=(2,),
     destructive=True,
     preview_path="/v1/center/certificate",
-    examples=("girginosvm center certificate rm",),
+    examples=("girginosvm cluster certificate delete",),
 )
 class RemoveCertificate(Command, frozen=True, kw_only=True):
     """The centers then use certificates of the cluster's CA again, which browsers do not trust unless users import that

@@ -177,7 +177,7 @@ def require_dns_names(reader: Reader | Tx) -> list[str]:
         raise Conflict(
             "center-name-missing",
             phrase("no center has a DNS name in its public URL, for which a CA could issue a certificate"),
-            hint="girginosvm center promote NODE --public-url https://center.example.net:1997",
+            hint="girginosvm cluster center promote NODE --public-url https://center.example.net:1997",
         )
     return names
 

@@ -57,7 +57,7 @@ class _Promotion(Record, frozen=True, kw_only=True):
     response=dict[str, str],
     levels=(1, 2),
     positionals=("node",),
-    examples=("girginosvm center promote --bind 0.0.0.0:1997 --public-url https://center.example.net:1997",),
+    examples=("girginosvm cluster center promote --bind 0.0.0.0:1997 --public-url https://center.example.net:1997",),
 )
 class PromoteCenter(Command, frozen=True, kw_only=True):
     """Such a node is called a center; a cluster can have several. With --admin-password, this also creates the
@@ -133,7 +133,7 @@ class PromoteCenter(Command, frozen=True, kw_only=True):
     destructive=True,
     preview_path="/v1/centers",
     positionals=("node",),
-    examples=("girginosvm center demote --confirm",),
+    examples=("girginosvm cluster center demote --confirm",),
 )
 class DemoteCenter(Command, frozen=True, kw_only=True):
     """Users of this address lose their connection. No data is lost, since every node has all data of the cluster."""

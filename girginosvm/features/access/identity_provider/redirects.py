@@ -35,7 +35,7 @@ def uri_at(reader: Reader, provider: str, origin: str) -> str:
 def no_center() -> Conflict:
     """Return the error for a cluster that has no redirect URI."""
     detail = phrase("OpenID Connect needs the public URL of a center, and the cluster has no center")
-    return Conflict("provider-address", detail, hint="girginosvm center promote --help")
+    return Conflict("provider-address", detail, hint="girginosvm cluster center promote --help")
 
 
 def _origins(reader: Reader) -> list[str]:

@@ -79,9 +79,9 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
     status=201,
     positionals=("name",),
     examples=(
-        "girginosvm auth provider add sso --kind oidc --server https://id.example.com/realms/staff "
+        "girginosvm auth provider create sso --kind oidc --server https://id.example.com/realms/staff "
         "--client-id girginosvm --client-secret-file secret.txt --map-group vm-admins=admin --map-group support=viewer",
-        "girginosvm auth provider add corp --kind ldap --server ldaps://dc1.example.com --base-dn dc=example,dc=com "
+        "girginosvm auth provider create corp --kind ldap --server ldaps://dc1.example.com --base-dn dc=example,dc=com "
         "--bind-dn search@example.com --bind-password-file password.txt --map-group vm-admins=admin",
     ),
 )

@@ -31,7 +31,7 @@ def host_at(db: Database, site: Site, origin: str) -> str:
         detail = phrase("passkeys need a host name, and the portal has only an IP address")
         raise Conflict("passkey-address", detail, hint=phrase("contact your provider"))
     detail = phrase("passkeys need a center whose public URL has a host name, and the cluster has none")
-    raise Conflict("passkey-address", detail, hint="girginosvm center promote --public-url https://NAME:1997")
+    raise Conflict("passkey-address", detail, hint="girginosvm cluster center promote --public-url https://NAME:1997")
 
 
 def count_unusable(db: Database, site: Site) -> int:

@@ -104,7 +104,7 @@ class RenamePasskey(AgentRequest, frozen=True, kw_only=True):
     permission="self.passkey",
     summary="Delete a passkey",
     response=PasskeyResult,
-    examples=("girginosvm user passkey rm laptop --user ada@example.org",),
+    examples=("girginosvm user passkey delete laptop --user ada@example.org",),
 )
 class DeletePasskey(ConfirmedRequest, frozen=True, kw_only=True):
     """Ends the user's other sessions. Without another passkey or an authenticator app, the password alone then signs
@@ -120,7 +120,7 @@ class DeletePasskey(ConfirmedRequest, frozen=True, kw_only=True):
     permission="self.passkey",
     summary="Replace the recovery codes of a user with passkeys",
     response=RecoveryCodes,
-    examples=("girginosvm user passkey recovery-codes --user ada@example.org",),
+    examples=("girginosvm user recovery-codes --passkey --user ada@example.org",),
 )
 class ReplacePasskeyCodes(ConfirmedRequest, frozen=True, kw_only=True):
     """Shows ten new recovery codes. The old ones stop working. Signed-in users give their password and a code; root

@@ -20,7 +20,7 @@ def _refuse_level(*_: object) -> None:
     raise Conflict(
         "level-low",
         phrase("passkeys can be added when all nodes have been upgraded"),
-        hint="girginosvm membership status",
+        hint="girginosvm status",
     )
 
 

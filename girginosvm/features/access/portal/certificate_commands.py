@@ -115,7 +115,7 @@ class StorePortalCertificate(Command, frozen=True, kw_only=True):
     response=dict[str, str],
     status=202,
     levels=(4,),
-    examples=("girginosvm portal certificate acme --email ops@example.net --agree-tos",),
+    examples=("girginosvm portal certificate set --acme --email ops@example.net --agree-tos",),
 )
 class OrderPortalCertificate(acme_commands.AcmeRequest, frozen=True, kw_only=True):
     """The certificate is for the name in the portal's public URL. The CA opens http://NAME on port 80 to verify it, so
@@ -149,7 +149,7 @@ class StorePortalAcmeAccount(acme_commands.AccountCommand, frozen=True, kw_only=
     levels=(3,),
     destructive=True,
     preview_path="/v1/portal",
-    examples=("girginosvm portal certificate rm",),
+    examples=("girginosvm portal certificate delete",),
 )
 class RemovePortalCertificate(Command, frozen=True, kw_only=True):
     """The private key is deleted on all nodes, no further certificate is ordered, and the browsers of customers warn

@@ -154,7 +154,10 @@ class DefaultQuotaChanged(msgspec.Struct, frozen=True):
     audit="change the default quota",
     response=DefaultQuotaChanged,
     levels=(4,),
-    examples=("girginosvm quota default set --vms 10 --memory 64GiB", "girginosvm quota default set --unlimited all"),
+    examples=(
+        "girginosvm quota set --default --vms 10 --memory 64GiB",
+        "girginosvm quota set --default --unlimited all",
+    ),
 )
 class SetDefaultQuota(_QuotaChange, frozen=True, kw_only=True):
     """Other limits stay as they are. Existing customers keep their quota."""

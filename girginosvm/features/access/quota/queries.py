@@ -115,7 +115,7 @@ class ShowCustomerQuota(Query, frozen=True, kw_only=True):
     permission="quota.read",
     summary="List the limits of all customers and projects",
     response=QuotaLimits,
-    examples=('girginosvm quota list --filter "used_percent>=80"',),
+    examples=('girginosvm quota show --all --filter "used_percent>=80"',),
 )
 class ListQuotas(ListQuery, frozen=True, kw_only=True):
     """Resources without a limit are left out."""

@@ -44,7 +44,7 @@ def find_own_key(db: Database, user: str, name_or_id: str) -> SavedKey:
     found = next((key for key in keys_of(db, "", user) if name_or_id in (key.id, key.name)), None)
     if found is None:
         detail = phrase("you have saved no SSH key named {name}", name=name_or_id)
-        raise NotFound("ssh-key-missing", detail, hint="girginosvm ssh-key list")
+        raise NotFound("ssh-key-missing", detail, hint="girginosvm user ssh-key list")
     return found
 
 

@@ -36,7 +36,7 @@ class ListSavedKeys(AgentRequest, frozen=True, kw_only=True):
     summary="Save a public SSH key for new VMs",
     response=SshKey,
     status=201,
-    examples=("girginosvm ssh-key add --file ~/.ssh/id_ed25519.pub --name laptop",),
+    examples=("girginosvm user ssh-key create --file ~/.ssh/id_ed25519.pub --name laptop",),
 )
 class AddSavedKey(AgentRequest, frozen=True, kw_only=True):
     """A VM gets the key only if `vm create --saved-key` names it."""
@@ -55,7 +55,7 @@ class AddSavedKey(AgentRequest, frozen=True, kw_only=True):
     permission="sshkey.change",
     summary="Rename a saved SSH key",
     response=SshKey,
-    examples=("girginosvm ssh-key set laptop --name old-laptop",),
+    examples=("girginosvm user ssh-key set laptop --name old-laptop",),
 )
 class RenameSavedKey(AgentRequest, frozen=True, kw_only=True):
     """The key itself cannot be changed."""
@@ -72,7 +72,7 @@ class RenameSavedKey(AgentRequest, frozen=True, kw_only=True):
     permission="sshkey.change",
     summary="Delete a saved SSH key",
     response=dict[str, str],
-    examples=("girginosvm ssh-key rm laptop",),
+    examples=("girginosvm user ssh-key delete laptop",),
 )
 class DeleteSavedKey(AgentRequest, frozen=True, kw_only=True):
     """VMs that have got the key keep it."""

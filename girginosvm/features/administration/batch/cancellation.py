@@ -27,7 +27,7 @@ _OTHER_COMMANDS: Final = {
     "vm.start": "girginosvm vm stop {name} --force",
     "vm.stop": "girginosvm vm start {name}",
     "vm.reboot": "girginosvm vm reboot {name} --force",
-    "image.pull": "girginosvm image rm {name}",
+    "image.pull": "girginosvm image delete {name}",
 }
 
 
@@ -42,8 +42,8 @@ _OTHER_COMMANDS: Final = {
     levels=(3, 4),
 )
 class CancelOperation(Command, frozen=True, kw_only=True):
-    """For a clone, a new disk, a rebuild, a snapshot, a migration, an import, an export, `ha prepare`,
-    `ha unprepare`, a drill, a backup, its check, copy or restore, and a batch of those; not for a live restore whose VM
+    """For a clone, a new disk, a rebuild, a snapshot, a migration, an import, an export, `ha protect`,
+    `ha unprotect`, a drill, a backup, its check, copy or restore, and a batch of those; not for a live restore whose VM
     has started. The node stops the work and removes what is unfinished; the operation then fails, and the VM is as
     before. Work that is nearly complete is finished instead."""
 
@@ -102,7 +102,7 @@ def _cancel_new_copy(tx: Tx, vm: str) -> bool:
 
 def _hint(row: Operation) -> Message:
     if row.subject_id.endswith(" copy"):
-        command = f"girginosvm ha prepare {row.subject_name} --node NODE"
+        command = f"girginosvm ha protect {row.subject_name} --node NODE"
         return phrase("another request ends it: {command}", command=command)
     if row.resource != "batch" and row.kind in _OTHER_COMMANDS:
         return phrase(

@@ -24,8 +24,8 @@ _LEVEL: Final = 2
 
 class BatchStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     """``operation`` ends when all VMs are done, and fails if one has failed. ``refused``: the number of VMs for which
-    the request was refused at once. `operation results` has the result for each VM. ``warned_vms`` start against a
-    hard placement rule; ``warnings`` and ``warnings_said`` have an item for each of them."""
+    the request was refused at once. `operation show --results` has the result for each VM. ``warned_vms`` start against
+    a hard placement rule; ``warnings`` and ``warnings_said`` have an item for each of them."""
 
     operation: str
     accepted: int

@@ -131,10 +131,10 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
     destructive=True,
     preview_path="/v1/batches/restore/preview",
     examples=(
-        "girginosvm vm backup restore-all --dry-run",
-        "girginosvm vm backup restore-all --map-pool fast=default --map-network public=lan",
-        "girginosvm vm backup restore-all --destination s3-prod --start",
-        "girginosvm vm backup restore-all --destination s3-prod --with-deleted --vm web01",
+        "girginosvm vm backup restore --all --dry-run",
+        "girginosvm vm backup restore --all --map-pool fast=default --map-network public=lan",
+        "girginosvm vm backup restore --all --destination s3-prod --start",
+        "girginosvm vm backup restore --all --destination s3-prod --with-deleted --vm web01",
     ),
 )
 class RestoreVms(Command, frozen=True, kw_only=True):
@@ -332,7 +332,7 @@ class PlannedRestores(msgspec.Struct, frozen=True):
     response=PlannedRestores,
 )
 class PreviewRestores(Query, frozen=True, kw_only=True):
-    """Changes nothing. `vm backup restore-all --dry-run` shows this."""
+    """Changes nothing. `vm backup restore --all --dry-run` shows this."""
 
     computes_long = True
     destination: Source = ""

@@ -145,7 +145,7 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True):
 )
 class RecordRecovery(Command, frozen=True, kw_only=True):
     """This is the first log entry after a recovery. All other nodes were removed; they can join again as new members.
-    Their VMs stay in the database until their host joins again, or until `membership remove` deletes them."""
+    Their VMs stay in the database until their host joins again, or until `cluster remove` deletes them."""
 
     member: Annotated[str, field("Member ID of the node that continues the cluster.", max_length=64)]
     recovery: Annotated[str, field("ID of this recovery.", max_length=36)]

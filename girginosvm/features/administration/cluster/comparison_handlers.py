@@ -40,7 +40,7 @@ async def replace_database(context: NodeContext, request: ReplaceDatabase, actor
         await propose_as_user(record)
     except Problem as problem:
         detail = phrase("the database was replaced, but no new comparison has started: {reason}", reason=problem.cause)
-        raise OutcomeUnknown("database-not-compared", detail, hint="girginosvm quorum") from problem
+        raise OutcomeUnknown("database-not-compared", detail, hint="girginosvm status --quorum") from problem
     return ReplacedDatabase(node=context.node_name, source=names.get(source, source), archive=str(archive))
 
 
@@ -67,7 +67,7 @@ def choose_source(node: str, wanted: str | None, verdicts: Mapping[str, Verdict]
         raise Unavailable(
             "database-not-replaced",
             phrase("the database was not replaced: this node has no connection to a node to copy from"),
-            hint=phrase("see girginosvm quorum. A node without a vote can copy only from a voting node"),
+            hint=phrase("see girginosvm status --quorum. A node without a vote can copy only from a voting node"),
         )
     return source
 

@@ -32,7 +32,7 @@ Port = Annotated[int, field("Port of its SSH server.", ge=1, le=65_535, form={"g
     summary="Show the SSH host key of a new host",
     response=installation_responses.HostKey,
     positionals=("address",),
-    examples=("girginosvm node host-key 192.0.2.12",),
+    examples=("girginosvm node install --show-host-key 192.0.2.12",),
 )
 class ShowHostKey(AgentRequest, frozen=True, kw_only=True):
     """Compare the fingerprint with the one that the host itself shows:
@@ -63,7 +63,7 @@ class InstallNode(AgentRequest, frozen=True, kw_only=True):
     host_key: Annotated[
         str,
         field(
-            "Fingerprint of the host's SSH key, from `node host-key`. Another key is refused.",
+            "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.",
             pattern=r"^(SHA256:[A-Za-z0-9+/]{43}=?)?$",
             pattern_help="a fingerprint such as SHA256:... with 43 characters after the colon",
             max_length=51,

@@ -54,7 +54,9 @@ async def check_mtu(context: NodeContext, link: Link) -> Message:
 
 
 def _mtu_advice() -> Message:
-    return phrase("give the cards of both hosts and the switch ports the same MTU; girginosvm node network shows it")
+    return phrase(
+        "give the cards of both hosts and the switch ports the same MTU; girginosvm node interface list shows it"
+    )
 
 
 async def require_card(context: NodeContext, network: Network, *, is_shared: bool) -> None:
@@ -65,7 +67,7 @@ async def require_card(context: NodeContext, network: Network, *, is_shared: boo
         raise StepError(
             "failed",
             phrase("bridge {bridge} has no network card, so its VMs reach only each other", bridge=network.bridge),
-            phrase("make a card, a bond or a VLAN a port of the bridge; girginosvm node network lists them"),
+            phrase("make a card, a bond or a VLAN a port of the bridge; girginosvm node interface list lists them"),
         )
 
 

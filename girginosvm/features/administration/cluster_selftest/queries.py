@@ -130,7 +130,7 @@ class ShowClusterSelftest(Query, frozen=True, kw_only=True):
     permission="selftest.read",
     summary="Print the last acceptance test without names and addresses",
     response=ClusterSelftestReport,
-    examples=("girginosvm cluster selftest report",),
+    examples=("girginosvm cluster selftest show --anonymous",),
 )
 class ExportClusterSelftest(Query, frozen=True, kw_only=True):
     """Nodes, pools, networks and destinations get numbers. Addresses, paths and the names of servers are replaced."""

@@ -58,7 +58,7 @@ def _store(layout: Layout, cable: StoredCable, event: str) -> Done:
     status=201,
     levels=(3,),
     positionals=("a", "b"),
-    examples=("girginosvm dcim cable add h1:eth0 sw1:12", "girginosvm dcim cable add h1:psu1 pdu-a:3"),
+    examples=("girginosvm dcim cable create h1:eth0 sw1:12", "girginosvm dcim cable create h1:psu1 pdu-a:3"),
 )
 class AddCable(LayoutChange, frozen=True, kw_only=True):
     """Ports have any name, and one cable. `dcim impact` follows network and power cables, but no management cables."""
@@ -118,7 +118,7 @@ class ChangeCable(LayoutChange, frozen=True, kw_only=True):
     response=Changed,
     levels=(3,),
     destructive=True,
-    examples=("girginosvm dcim cable rm h1:eth0",),
+    examples=("girginosvm dcim cable delete h1:eth0",),
 )
 class RemoveCable(LayoutChange, frozen=True, kw_only=True):
     """Both of its ports are free afterwards."""

@@ -58,14 +58,14 @@ def _store(layout: Layout, device: StoredDevice, event: str) -> Done:
     status=201,
     levels=(3, 4),
     examples=(
-        "girginosvm dcim device add --rack R03 --unit 12 --height 2 --node h1",
-        "girginosvm dcim device add --rack R03 --unit 47 --name sw1 --kind switch --face rear",
-        "girginosvm dcim device add --rack R03 --name pdu-a --kind power-strip",
+        "girginosvm dcim device create --rack R03 --unit 12 --height 2 --node h1",
+        "girginosvm dcim device create --rack R03 --unit 47 --name sw1 --kind switch --face rear",
+        "girginosvm dcim device create --rack R03 --name pdu-a --kind power-strip",
     ),
 )
 class AddDevice(LayoutChange, frozen=True, kw_only=True):
-    """A node gets the failure domain `site/rack`, unless `node domain` has set one. If votes would then move to other
-    nodes, the command says so and needs `--move-votes`."""
+    """A node gets the failure domain `site/rack`, unless `node set --domain` has set one. If votes would then move to
+    other nodes, the command says so and needs `--move-votes`."""
 
     rack: fields.RackRef
     name: Annotated[

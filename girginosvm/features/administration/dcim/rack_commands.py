@@ -36,7 +36,7 @@ def _store(layout: Layout, rack: StoredRack, event: str) -> Done:
     response=Changed,
     status=201,
     levels=(3,),
-    examples=("girginosvm dcim rack add --site dc1 --row r1 --name R03 --units 47",),
+    examples=("girginosvm dcim rack create --site dc1 --row r1 --name R03 --units 47",),
 )
 class AddRack(LayoutChange, frozen=True, kw_only=True):
     """Its name is unique in its site. A room or a row exists as long as a rack names it."""

@@ -34,10 +34,10 @@ def _store(layout: Layout, site: StoredSite, event: str) -> Done:
     response=Changed,
     status=201,
     levels=(3,),
-    examples=('girginosvm dcim site add --name dc1 --postal-address "Esenyurt, İstanbul"',),
+    examples=('girginosvm dcim site create --name dc1 --postal-address "Esenyurt, İstanbul"',),
 )
 class AddSite(LayoutChange, frozen=True, kw_only=True):
-    """A site is a data center or a server room. `dcim rack add` also adds one, if its name is new."""
+    """A site is a data center or a server room. `dcim rack create` also adds one, if its name is new."""
 
     name: PlaceName
     address: Address = ""

@@ -62,7 +62,10 @@ class PruneHistory(Command, frozen=True, kw_only=True):
     response=service.Retention,
     destructive=True,
     preview_path="/v1/retention",
-    examples=("girginosvm retention set --event-days 730", "girginosvm retention set --operation-days 30 --yes"),
+    examples=(
+        "girginosvm event retention set --event-days 730",
+        "girginosvm event retention set --operation-days 30 --yes",
+    ),
 )
 class SetRetention(Command, frozen=True, kw_only=True):
     """Older entries are deleted on all nodes and cannot be restored. Entries of the last two days are always kept. A

@@ -18,7 +18,7 @@ ExitCode = Annotated[int, field("How it has ended; left out at its start.", ge=0
     response=dict[str, str],
 )
 class AnnounceScriptRun(AgentRequest, frozen=True, kw_only=True):
-    """Sent by `run-script`, before and after the script. It only writes an event: the API runs no scripts."""
+    """Sent by `doctor run-script`, before and after the script. It only writes an event: the API runs no scripts."""
 
     idempotent = True
 

@@ -1,4 +1,5 @@
-"""The events of `run-script`. The command line runs the scripts, since a repair must not depend on the services."""
+"""The events of `doctor run-script`. The command line runs the scripts, since a repair must not depend on the
+services."""
 
 from typing import Any, Final
 

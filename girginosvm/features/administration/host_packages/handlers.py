@@ -1,4 +1,4 @@
-"""Answers `node packages`, from this host and by asking the others."""
+"""Answers `node list --packages`, from this host and by asking the others."""
 
 from __future__ import annotations
 

@@ -58,10 +58,10 @@ class PackagesOfHosts(msgspec.Struct, frozen=True, kw_only=True):
     summary="Show waiting packages, needed reboots and VMs with an old QEMU",
     response=PackagesOfHosts,
     positionals=("node",),
-    examples=("girginosvm node packages", "girginosvm node packages h2 -f json"),
+    examples=("girginosvm node list --packages", "girginosvm node list --packages h2 -f json"),
 )
 class ShowPackages(AgentRequest, frozen=True, kw_only=True):
     """Each host is asked now, and compares what it has installed with its last check. No repository is contacted:
-    `node packages check` does that. girginosvm itself is not listed; see `update check`."""
+    `node upgrade --check` does that. girginosvm itself is not listed; see `update check`."""
 
     node: Annotated[str, field("Only this node or witness.", max_length=63)] = ""

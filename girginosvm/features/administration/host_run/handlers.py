@@ -35,7 +35,7 @@ from girginosvm.state.versions import since
 
 def _refuse_exclusions(reader: Reader) -> None:
     detail = phrase("packages can be excluded when all nodes have been upgraded")
-    raise Conflict("level-low", detail, hint="girginosvm membership status")
+    raise Conflict("level-low", detail, hint="girginosvm status")
 
 
 @since(level=5, before=_refuse_exclusions)
@@ -49,7 +49,7 @@ def _ends_with_test(reader: Reader, *, wish: bool | None) -> bool:
         return is_safeguard_on(reader, "upgrade-test") and last_pass(reader) is not None
     if wish and "upgrade-test" not in available_safeguards(reader):
         detail = phrase("an upgrade of hosts can end with the acceptance test when all nodes have been upgraded")
-        raise Conflict("level-low", detail, hint="girginosvm membership status")
+        raise Conflict("level-low", detail, hint="girginosvm status")
     return wish
 
 

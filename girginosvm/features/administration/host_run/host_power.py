@@ -57,7 +57,7 @@ class Reboot(HostWork):
         while await self._has_copies() and not await context.host.replicas.observe():
             if context.clock.monotonic_ms() >= deadline_ms:
                 detail = phrase("DRBD runs none of its copies of replicated disks")
-                raise HostError("host-unhealthy", detail, hint="girginosvm drbd status")
+                raise HostError("host-unhealthy", detail, hint="girginosvm ha status --replicas")
             await asyncio.sleep(_POLL_S)
 
     async def _has_copies(self) -> bool:

@@ -201,7 +201,7 @@ def _lag(turn: Turn, facts: Facts) -> Message | None:
         return phrase("the copies of these VMs have not caught up: {names}", names=_names(guests.behind))
     if turn.step == "return" and (awaited := (*guests.returning, *(guests.refused if is_early else ()))):
         return phrase(
-            "these VMs have not returned: {names}; girginosvm node evacuation {node} says why",
+            "these VMs have not returned: {names}; girginosvm node maintenance status {node} says why",
             names=_names(awaited),
             node=turn.name,
         )
@@ -275,7 +275,7 @@ def unmovable_obstacle(run: Run, turn: Turn, facts: Facts) -> Message | None:
     if run.leaves_vms or not turn.restarts or not (names := facts.guests_of(turn).unmovable):
         return None
     return phrase(
-        "these VMs cannot leave {node}: {names}; girginosvm node evacuation {node} --dry-run says why",
+        "these VMs cannot leave {node}: {names}; girginosvm node maintenance status {node} --dry-run says why",
         node=turn.name,
         names=_names(names),
     )
@@ -287,7 +287,7 @@ def _drain_obstacle(run: Run, turn: Turn, facts: Facts) -> Message | None:
         return _moving(guests)
     if guests.leaving:
         return phrase(
-            "these VMs still need {node}: {names}; girginosvm node evacuation {node} says why",
+            "these VMs still need {node}: {names}; girginosvm node maintenance status {node} says why",
             node=turn.name,
             names=_names(guests.leaving),
         )

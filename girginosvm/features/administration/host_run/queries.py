@@ -104,28 +104,28 @@ def _missing_things(turn: Turn) -> Iterator[MissingThing]:
 def _advice(reader: Reader, run: Run, *, lacks_something: bool) -> Message | None:
     if run.state == "stopped" and lacks_something:
         return phrase(
-            "repair what is missing, and run girginosvm node upgrade resume; if it is gone for good, "
-            "run girginosvm node upgrade resume --accept-missing"
+            "repair what is missing, and run girginosvm node run resume; if it is gone for good, "
+            "run girginosvm node run resume --accept-missing"
         )
     test = closing_test.find_test(reader, run)
     if test and (run.state, test.state) == ("stopped", "failed"):
         return phrase(
             "girginosvm cluster selftest show names the cause; correct it, and repeat the test with "
-            "girginosvm node upgrade resume; or run node upgrade cancel"
+            "girginosvm node run resume; or run node run cancel"
         )
     if test and (run.state, test.state) == ("done", "incomplete"):
         return phrase("the acceptance test has no result; girginosvm cluster selftest show says why")
     node = service.left_in_maintenance(reader)
     if run.state == "stopped" and node:
         return phrase(
-            "correct the cause and run girginosvm node upgrade resume; or run node upgrade cancel, and "
+            "correct the cause and run girginosvm node run resume; or run node run cancel, and "
             "node maintenance off {node} if that host works",
             node=node,
         )
     if run.state == "stopped":
-        return phrase("correct the cause and run girginosvm node upgrade resume; or run node upgrade cancel")
+        return phrase("correct the cause and run girginosvm node run resume; or run node run cancel")
     if run.state in ENDED and (drained := service.left_drained(reader)):
-        return phrase("when {node} has booted, run girginosvm membership undrain {node}", node=drained)
+        return phrase("when {node} has booted, run girginosvm node maintenance off --drain {node}", node=drained)
     if run.state in ENDED and node:
         return phrase("{node} stays in maintenance until you run girginosvm node maintenance off {node}", node=node)
     return None

@@ -40,7 +40,7 @@ Exclusion = Annotated[
 )
 class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
     """If a host needs a reboot or gets a new QEMU, its VMs move away first, and return before the next host begins.
-    A failure stops the run. `node upgrade status`, `pause`, `resume` and `cancel` control it. girginosvm itself is
+    A failure stops the run. `node run status`, `pause`, `resume` and `cancel` control it. girginosvm itself is
     installed by `update apply`."""
 
     idempotent: ClassVar[bool] = True
@@ -74,7 +74,7 @@ class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm node reboot h2",),
 )
 class RebootHost(AgentRequest, frozen=True, kw_only=True):
-    """The host boots its default kernel, and is tested before its VMs return. `node upgrade status` shows the step."""
+    """The host boots its default kernel, and is tested before its VMs return. `node run status` shows the step."""
 
     idempotent: ClassVar[bool] = True
 
@@ -108,7 +108,7 @@ class PowerOffHost(AgentRequest, frozen=True, kw_only=True):
     permission="host.manage",
     summary="Show what dnf has written on a host in the last upgrade",
     response=UpgradeOutput,
-    examples=("girginosvm node upgrade output h2",),
+    examples=("girginosvm node run status --log h2",),
 )
 class ShowUpgradeOutput(AgentRequest, frozen=True, kw_only=True):
     """The host itself has the output, so it must be reachable."""

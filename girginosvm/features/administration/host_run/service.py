@@ -65,7 +65,7 @@ def require_nothing_running(db: Database) -> None:
 def _scheduled_error(run: Run) -> Conflict:
     time = readable_time(run.starts_at_ms)
     detail = phrase("an upgrade of hosts is scheduled for {time}, and only one run can exist at a time", time=time)
-    hint = phrase("cancel it with girginosvm node upgrade cancel, and schedule it again afterwards")
+    hint = phrase("cancel it with girginosvm node run cancel, and schedule it again afterwards")
     return Conflict("host-run-active", detail, hint=hint)
 
 

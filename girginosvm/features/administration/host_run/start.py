@@ -44,7 +44,9 @@ async def begin(
     """Begin a run in the name of the request's user, and return its plan. A dry run returns its refusal, too."""
     view = await context.control.view()
     if not view.leader:
-        raise NoQuorum("no-leader", phrase("no run on the hosts can begin without a leader"), hint="girginosvm quorum")
+        raise NoQuorum(
+            "no-leader", phrase("no run on the hosts can begin without a leader"), hint="girginosvm status --quorum"
+        )
 
     def read(reader: Reader) -> tuple[HostRunPlan, Problem | None]:
         facts = load_facts(reader, view, now_ms=context.log_clock.now_ms(reader.log_time_ms))
@@ -167,7 +169,7 @@ def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn]
     for turn in turns:
         for obstacle in facts.obstacles_of(turn.node) if turn.restarts else ():
             if obstacle.code in _REFUSING:
-                raise SafetyCheckFailed("host-run-costs-quorum", obstacle.why, hint="girginosvm quorum")
+                raise SafetyCheckFailed("host-run-costs-quorum", obstacle.why, hint="girginosvm status --quorum")
     run = Run(id="", kind=start.kind, state="checking", leaves_vms=start.leaves_vms)
     judged = turns[:1] if turns and turns[0].cordon_at_ms else turns  # a drained host takes no VM before its turn
     if reasons := [why for turn in judged if (why := plan.unmovable_obstacle(run, turn, facts))]:

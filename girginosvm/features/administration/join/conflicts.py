@@ -85,7 +85,7 @@ def _find_node_conflicts(db: Reader | Tx, name: str, address: str, lost_id: str,
     if missing_vms:
         conflicts.append(
             f"the cluster still has VMs on the lost node {name} that this node does not have: "
-            f"{', '.join(missing_vms[:10])}; if they are lost, delete them: girginosvm membership remove {name} --lost"
+            f"{', '.join(missing_vms[:10])}; if they are lost, delete them: girginosvm cluster remove {name} --lost"
         )
     elif db.one(
         "SELECT 1 FROM node WHERE name = ? AND id <> ? UNION SELECT 1 FROM member WHERE name = ? AND id <> ?",

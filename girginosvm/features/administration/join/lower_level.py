@@ -64,7 +64,7 @@ def check_level(
         conflict = phrase(
             "this host has VMs and feature level {own_level}, but that cluster has level {level}, where VMs can lose "
             "settings; update that cluster first, or accept the loss on this host with "
-            "`girginosvm safeguard set join-level --no-enabled`",
+            "`girginosvm cluster safeguard set join-level --no-enabled`",
             own_level=own_level,
             level=level,
         )

@@ -33,7 +33,7 @@ MODULES: Final[dict[ModuleName, Definition]] = {
     ),
     "dcim": Definition("Sites, racks, devices and cables", "SELECT name FROM site", "girginosvm dcim site list"),
     "vpc": Definition(
-        "Private networks across nodes", "SELECT name FROM network WHERE kind = 'vpc'", "girginosvm vpc list"
+        "Private networks across nodes", "SELECT name FROM network WHERE kind = 'vpc'", "girginosvm net vpc list"
     ),
     "converter": Definition(
         "Importing VMs from other platforms",

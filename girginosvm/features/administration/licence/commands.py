@@ -45,7 +45,7 @@ def _remove_licence(tx: Tx, module: ModuleName) -> Module:
     audit="enable module {module}",
     response=Module,
     levels=(3,),
-    examples=("girginosvm module enable ha-vm",),
+    examples=("girginosvm cluster module set --enabled ha-vm",),
 )
 class EnableModule(_ModuleCommand, frozen=True, kw_only=True):
     """All modules are enabled at first."""
@@ -62,7 +62,7 @@ class EnableModule(_ModuleCommand, frozen=True, kw_only=True):
     audit="disable module {module}",
     response=Module,
     levels=(3,),
-    examples=("girginosvm module disable vpc",),
+    examples=("girginosvm cluster module set --no-enabled vpc",),
 )
 class DisableModule(_ModuleCommand, frozen=True, kw_only=True):
     """It then refuses new objects. A module that has objects cannot be disabled."""
@@ -83,7 +83,10 @@ class DisableModule(_ModuleCommand, frozen=True, kw_only=True):
     audit="change the licence of module {module}",
     response=Module,
     levels=(3,),
-    examples=("girginosvm module license ha-vm --file ha-vm.lic", "girginosvm module license ha-vm --remove"),
+    examples=(
+        "girginosvm cluster module set --license ha-vm --file ha-vm.lic",
+        "girginosvm cluster module set --license ha-vm --remove",
+    ),
 )
 class SetLicence(_ModuleCommand, frozen=True, kw_only=True):
     """The licence is checked on the node, without any connection. It replaces the one before. In REST, the body
@@ -105,7 +108,9 @@ class SetLicence(_ModuleCommand, frozen=True, kw_only=True):
         terms = verified_terms(service.vendor_key(tx), self.document)
         if terms.module != self.name:
             detail = phrase("the licence is for the module {other}, not for {name}", other=terms.module, name=self.name)
-            raise Invalid("licence-foreign", detail, hint=f"girginosvm module license {terms.module} --file FILE")
+            raise Invalid(
+                "licence-foreign", detail, hint=f"girginosvm cluster module set --license {terms.module} --file FILE"
+            )
         if terms.ends_ms <= tx.log_time_ms:
             detail = phrase("the licence expired on {day}", day=terms.expires)
             raise Invalid("licence-expired", detail, hint=phrase("ask the vendor for a new one"))
@@ -119,7 +124,7 @@ def verified_terms(key: service.VendorKey | None, document: str) -> licences.Ter
     """Return the terms of a licence file. Raises a problem unless the owner of the key has signed them."""
     if key is None:
         detail = phrase("the cluster has no vendor's key to check a licence with; without one, all modules are free")
-        raise Conflict("licence-key-missing", detail, hint="girginosvm module key set --file vendor.pub")
+        raise Conflict("licence-key-missing", detail, hint="girginosvm cluster module key set --file vendor.pub")
     licence = licences.parse(document)
     if not licence.is_signed_by(key.public_key):
         raise licences.invalid_licence(phrase("the licence was changed, or it is signed with another vendor's key"))
@@ -134,7 +139,7 @@ def verified_terms(key: service.VendorKey | None, document: str) -> licences.Ter
     audit="set the key for licences",
     response=dict[str, str],
     levels=(3,),
-    examples=("girginosvm module key set --file vendor.pub",),
+    examples=("girginosvm cluster module key set --file vendor.pub",),
 )
 class SetVendorKey(Command, frozen=True, kw_only=True):
     """Modules without a licence work for 30 more days. Licences that were signed with another key are removed."""

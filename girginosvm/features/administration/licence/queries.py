@@ -77,7 +77,7 @@ class ListModules(Query, frozen=True, kw_only=True):
     permission="module.read",
     summary="List the changes of modules and licences, newest first",
     response=Events,
-    examples=("girginosvm module audit --limit 50",),
+    examples=("girginosvm cluster module list --history --limit 50",),
 )
 class ListModuleEvents(ListQuery, frozen=True, kw_only=True):
     """They are a part of the event log, and are kept as long as other events."""

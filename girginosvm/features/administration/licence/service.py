@@ -91,7 +91,9 @@ def require_module(tx: Tx, module: ModuleName) -> None:
     status = status_of(tx, module, tx.log_time_ms)
     if status.state == "disabled":
         detail = phrase("this needs the module {module}, which is disabled", module=module)
-        raise NotLicensed("module-disabled", detail, hint=f"girginosvm module enable {module}")
+        raise NotLicensed("module-disabled", detail, hint=f"girginosvm cluster module set --enabled {module}")
     if status.state == "unlicensed" and status.lapse:
         detail = phrase("this needs the module {module}, but {reason}", module=module, reason=status.lapse.reason)
-        raise NotLicensed("module-unlicensed", detail, hint=f"girginosvm module license {module} --file FILE")
+        raise NotLicensed(
+            "module-unlicensed", detail, hint=f"girginosvm cluster module set --license {module} --file FILE"
+        )

@@ -44,7 +44,7 @@ KeepVms = Annotated[
 class SetHostInterface(AgentRequest, frozen=True, kw_only=True):
     """The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before
     undoes the change, and the run stops. The addresses of a card move to its bond or bridge, and further cards give
-    up their DHCP leases. `node upgrade status`, `resume` and `cancel` control the run."""
+    up their DHCP leases. `node run status`, `resume` and `cancel` control the run."""
 
     idempotent: ClassVar[bool] = True
 

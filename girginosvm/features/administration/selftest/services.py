@@ -27,7 +27,7 @@ async def try_worker(context: NodeContext) -> tuple[StepState, str]:
 
 
 async def try_disk_scan(context: NodeContext) -> tuple[StepState, str]:
-    """Scan the disks once. What it finds is the subject of `storage health`."""
+    """Scan the disks once. What it finds is the subject of `status --storage`."""
     pool = str(context.settings.path("storage"))
     scan = await context.host.disks.scan(ScanOrder(pools=(pool,)))
     if scan.places[pool].space is None:

@@ -127,11 +127,11 @@ async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: A
         lambda reader: load_facts(reader, None, view, now_ms=context.log_clock.now_ms(reader.log_time_ms))
     )
     if not (view.leader and facts.nodes):
-        raise NoQuorum("no-leader", phrase("no update can begin without a leader"), hint="girginosvm quorum")
+        raise NoQuorum("no-leader", phrase("no update can begin without a leader"), hint="girginosvm status --quorum")
     outdated = [node for node in facts.nodes if installed.get(node.id) != start.to_release]
     for node in outdated:
         if node.is_reachable and (why := plan.quorum_obstacle(node, facts.nodes)):
-            raise SafetyCheckFailed("update-costs-quorum", why, hint="girginosvm quorum")
+            raise SafetyCheckFailed("update-costs-quorum", why, hint="girginosvm status --quorum")
     if not request.force and (findings := await context.control.critical_findings()):
         raise unhealthy_error(findings)
     if request.dry_run and start.url and await bundles.find(context, start.sha256) is None:

@@ -175,7 +175,7 @@ def protection_obstacle(facts: Facts) -> Message | None:
         return phrase("the failover of VM {vm} has not ended", vm=facts.failing_over_vm)
     if facts.unprotected_vm:
         return phrase(
-            "VM {vm} is not protected again yet; girginosvm ha status says why, and ha pause exempts it",
+            "VM {vm} is not protected again yet; girginosvm ha status says why, and ha set --pause exempts it",
             vm=facts.unprotected_vm,
         )
     return None

@@ -13,7 +13,9 @@ from girginosvm.features.backup.center_backup.responses import CenterBackupWork
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.state.tx import Tx
 
-BackupName = Annotated[str, field("Name of the archive, as `backup list` shows it.", min_length=1, max_length=100)]
+BackupName = Annotated[
+    str, field("Name of the archive, as `cluster backup list` shows it.", min_length=1, max_length=100)
+]
 
 
 def backup_missing(name: str) -> NotFound:
@@ -21,7 +23,7 @@ def backup_missing(name: str) -> NotFound:
     return NotFound(
         "backup-missing",
         phrase("there is no backup of the center named {name}", name=name),
-        hint="girginosvm backup list",
+        hint="girginosvm cluster backup list",
     )
 
 
@@ -34,7 +36,7 @@ def backup_missing(name: str) -> NotFound:
     response=CenterBackupWork,
     status=202,
     levels=(3,),
-    examples=("girginosvm-center backup run", "girginosvm-center backup run --destination s3-prod"),
+    examples=("girginosvm-center cluster backup run", "girginosvm-center cluster backup run --destination s3-prod"),
 )
 class BackUpCenter(Command, frozen=True, kw_only=True):
     """The archive has the cluster's database, its keys and this node's settings, and no disks of VMs. It is encrypted
@@ -59,7 +61,7 @@ class BackUpCenter(Command, frozen=True, kw_only=True):
     status=202,
     levels=(3,),
     destructive=True,
-    examples=("girginosvm backup rm center-2026-05-18.tar.zst --node n1",),
+    examples=("girginosvm cluster backup delete center-2026-05-18.tar.zst --node n1",),
 )
 class RemoveCenterBackup(Command, frozen=True, kw_only=True):
     """If several places have an archive of this name, say which one is meant. A backup that still runs is cancelled."""

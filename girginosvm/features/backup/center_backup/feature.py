@@ -48,7 +48,7 @@ MANIFEST: Final = Feature(
                     named_by="name",
                     where="destination = ?1 AND state <> 'ready'",
                 ),
-                Delete(),  # the files stay, and `backup list --destination` finds them again
+                Delete(),  # the files stay, and `cluster backup list --destination` finds them again
             ),
             backup_key=Block(phrase("these backups of the center need it"), named_by="name", where="key = ?1"),
             restore=Call(service.forget_all_nodes),

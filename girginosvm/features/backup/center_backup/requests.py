@@ -14,7 +14,7 @@ from girginosvm.features.backup.center_backup.commands import BackupName
     permission="backup.read",
     summary="List the backups of the center",
     response=responses.CenterBackups,
-    examples=("girginosvm-center backup list", "girginosvm-center backup list --destination s3-prod"),
+    examples=("girginosvm-center cluster backup list", "girginosvm-center cluster backup list --destination s3-prod"),
 )
 class ListCenterBackups(AgentRequest, frozen=True, kw_only=True):
     """The archives on all nodes and destinations that the cluster knows of. For those of VMs: `vm backup list`."""
@@ -48,14 +48,17 @@ class ShowCenterBackup(AgentRequest, frozen=True, kw_only=True):
     permission="backup.download",
     summary="Copy a backup of the center from a destination to this node",
     response=responses.DownloadedBackup,
-    examples=("girginosvm backup download center-2026-05-18-031500-3fa2.tar.zst --destination s3-prod",),
+    examples=("girginosvm cluster backup download center-2026-05-18-031500-3fa2.tar.zst --destination s3-prod",),
 )
 class DownloadCenterBackup(AgentRequest, frozen=True, kw_only=True):
     """The file goes to /var/backups, and stays encrypted. It may be the backup of another cluster."""
 
     name: BackupName
     destination: Annotated[
-        str, field("Where the archive is; empty: where `backup list` shows it.", resource="destination", max_length=63)
+        str,
+        field(
+            "Where the archive is; empty: where `cluster backup list` shows it.", resource="destination", max_length=63
+        ),
     ] = ""
     overlapping: Annotated[
         bool, field("Also an archive whose line has run beside an older one, as a rehearsal does.")
@@ -71,9 +74,10 @@ class DownloadCenterBackup(AgentRequest, frozen=True, kw_only=True):
     destructive=True,
     positionals=("file",),
     examples=(
-        "girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --dry-run",
-        "girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key",
-        "girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key --rehearsal",
+        "girginosvm-center cluster backup restore /var/backups/center-2026-05-18.tar.zst --dry-run",
+        "girginosvm-center cluster backup restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key",
+        "girginosvm-center cluster backup restore /var/backups/center-2026-05-18.tar.zst --key-file "
+        "/root/recovery.key --rehearsal",
     ),
 )
 class RestoreCenter(AgentRequest, frozen=True, kw_only=True):

@@ -52,7 +52,10 @@ def require_second_place(db: Database, source: str, target: str, pointer: str) -
     response=CopyStarted,
     status=202,
     levels=(4,),
-    examples=("girginosvm backup copy nas --copy-to s3-prod", "girginosvm backup copy nas --copy-to usb --vm web01"),
+    examples=(
+        "girginosvm vm backup copy nas --copy-to s3-prod",
+        "girginosvm vm backup copy nas --copy-to usb --vm web01",
+    ),
 )
 class CopyBackups(Command, frozen=True, kw_only=True):
     """The second destination gets each intact backup of a VM and each archive of the center that it lacks. The node
@@ -105,7 +108,7 @@ class CopyBackups(Command, frozen=True, kw_only=True):
         source = get_destination(tx, self.destination)
         if not (writers := _writers(tx, source.id, self.vm)):
             detail = phrase("no backup is listed at destination {name} that could be copied", name=source.name)
-            raise NotFound("vm-backup-missing", detail, hint=f"girginosvm backup scan {source.name}")
+            raise NotFound("vm-backup-missing", detail, hint=f"girginosvm vm backup scan {source.name}")
         node = nodes.get_node(tx, self.node or _choose_node(tx, source, writers, tx.node))
         if nodes.unreachable_name(tx, node.id):
             raise Conflict("node-unheard", phrase("node {name} is unreachable", name=node.name))

@@ -31,7 +31,7 @@ _MAX_KEEP_S: Final = 365 * 86_400
     audit="bring back the deleted backup {backup}",
     response=dict[str, str],
     levels=(4,),
-    examples=("girginosvm backup undelete 5d0c9a1e",),
+    examples=("girginosvm vm backup undelete 5d0c9a1e",),
 )
 class UndeleteBackup(Command, frozen=True, kw_only=True):
     """It returns to its list with its ID. If a policy has made it, the next run may delete it again: protect it, or
@@ -40,7 +40,7 @@ class UndeleteBackup(Command, frozen=True, kw_only=True):
     backup: Annotated[
         str,
         field(
-            "ID in `backup deleted list`, or its first characters.",
+            "ID in `vm backup list --deleted`, or its first characters.",
             resource="deleted-backup",
             min_length=1,
             max_length=63,

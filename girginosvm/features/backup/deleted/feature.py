@@ -28,7 +28,7 @@ MANIFEST: Final = Feature(
             destination=Call(service.forget_destination),
             backup_key=Block(
                 phrase("these deleted backups need it"),
-                hint="girginosvm backup deleted list",
+                hint="girginosvm vm backup list --deleted",
                 named_by="name",
                 where="key = ?1",
             ),

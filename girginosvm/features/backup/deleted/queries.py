@@ -89,7 +89,7 @@ def _to_response(row: Row) -> DeletedBackup:
     permission="vmbackup.read",
     summary="List the deleted backups that can be brought back, the last one first",
     response=DeletedBackups,
-    examples=("girginosvm backup deleted list --filter name=web01",),
+    examples=("girginosvm vm backup list --deleted --filter name=web01",),
 )
 class ListDeletedBackups(ListQuery, frozen=True, kw_only=True):
     """Backups of VMs, and archives of the center at destinations, whether a user or a policy has deleted them."""

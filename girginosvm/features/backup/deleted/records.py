@@ -71,7 +71,7 @@ def get_deleted(db: Database, backup: str) -> DeletedRow:
     row = find_deleted(db, backup)
     if row is None:
         detail = phrase("there is no deleted backup {backup} that could be brought back", backup=backup)
-        raise NotFound("deleted-backup-missing", detail, hint="girginosvm backup deleted list")
+        raise NotFound("deleted-backup-missing", detail, hint="girginosvm vm backup list --deleted")
     return row
 
 
@@ -79,7 +79,7 @@ def refuse_deleted(db: Database, text: str) -> None:
     """Raise NotFound, with the way back, if a text is the ID of a deleted backup or at least 8 characters of it."""
     prefix, sql = text.strip().lower(), "SELECT min(id) FROM deleted_backup WHERE kind = 'vm' AND id >= ? AND id < ?"
     if len(prefix) >= 8 and db.has_table("deleted_backup") and (backup := db.value(sql, (prefix, f"{prefix}g"))):
-        hint = phrase("to bring it back: girginosvm backup undelete {backup}", backup=backup)
+        hint = phrase("to bring it back: girginosvm vm backup undelete {backup}", backup=backup)
         raise NotFound("vm-backup-missing", phrase("backup {backup} was deleted", backup=backup), hint=hint)
 
 

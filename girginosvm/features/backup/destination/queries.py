@@ -134,7 +134,7 @@ class ListRecoveryKeys(ListQuery, frozen=True, kw_only=True):
     response=ListedRecoveryKey,
 )
 class DescribeRecoveryKey(Query, frozen=True, kw_only=True):
-    """It is what `backup key rm --dry-run` shows."""
+    """It is what `backup key delete --dry-run` shows."""
 
     etag_rows = (("backup_key", "id"),)
     id: KeyId

@@ -75,8 +75,8 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     status=201,
     positionals=("name",),
     examples=(
-        "girginosvm backup destination add nas --kind local --path /mnt/backup",
-        "girginosvm backup destination add s3-prod --kind s3 --bucket backups --region eu-central-1 "
+        "girginosvm backup destination create nas --kind local --path /mnt/backup",
+        "girginosvm backup destination create s3-prod --kind s3 --bucket backups --region eu-central-1 "
         "--access-key AKIAEXAMPLE --secret-key-file secret.txt",
     ),
 )

@@ -76,7 +76,7 @@ class DestinationState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def command(self) -> str:
         """The arguments of the command that tries it again, and says why that fails."""
-        return f"backup scan {self.name}" if self.is_from_scan else f"backup destination test {self.name}"
+        return f"vm backup scan {self.name}" if self.is_from_scan else f"backup destination test {self.name}"
 
     @property
     def said(self) -> Message:

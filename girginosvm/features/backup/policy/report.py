@@ -87,11 +87,11 @@ class BackupReport(msgspec.Struct, frozen=True, kw_only=True):
     permission="backuppolicy.read",
     summary="Show what was backed up last night, and what was not",
     response=BackupReport,
-    examples=("girginosvm backup report show", "girginosvm backup report show --hours 72"),
+    examples=("girginosvm vm backup status --report", "girginosvm vm backup status --report --hours 72"),
 )
 class ShowBackupReport(Query, frozen=True, kw_only=True):
     """It has the backups, failures, verifications and copies of the last hours, and the VMs that no backup protects
-    now. `backup report set` sends it to an alert channel each day."""
+    now. `alert channel set --backup-report` sends it to an alert channel each day."""
 
     computes_long = True
     hours: Annotated[int, field("How far it looks back.", ge=1, le=MAX_HOURS)] = 24
@@ -229,5 +229,5 @@ def _state_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepor
         ("not-wanted", "ok", phrase("VMs with the tag {tag}", tag=NO_BACKUP_TAG)),
     )
     for kind, state, what in kinds:
-        command = f"backup status --filter state={kind}" if state == "warn" else ""
+        command = f"vm backup status --filter state={kind}" if state == "warn" else ""
         yield from _vm_line(kind, state, what, [vm.name for vm in vms if vm.state == kind], command)

@@ -315,7 +315,7 @@ def _to_response(reader: Reader, row: Row, destination_problem: Message | None) 
     permission="backuppolicy.read",
     summary="List the VMs that have no recent backup, the oldest backup first",
     response=BackupStatus,
-    examples=("girginosvm backup status --filter state=overdue", "girginosvm backup status --with-ok"),
+    examples=("girginosvm vm backup status --filter state=overdue", "girginosvm vm backup status --with-ok"),
 )
 class ListBackupStatus(ListQuery, frozen=True, kw_only=True):
     """A backup is recent if it is not older than the last window of each policy that selects the VM. A VM without a

@@ -78,7 +78,7 @@ def _silence(db: Database, backup: StoredBackup) -> Message:
 
 
 def _no_backup(vm: Vm, reason: Message | None) -> NotFound:
-    hint = phrase("repair its host; a destination may have further backups: girginosvm backup scan DESTINATION")
+    hint = phrase("repair its host; a destination may have further backups: girginosvm vm backup scan DESTINATION")
     if reason is None:
         detail = phrase("VM {name} has no backup, and no other copy of its disks", name=vm.name)
     else:

@@ -117,7 +117,7 @@ def undo(tx: Tx, vm: Vm) -> None:
     discard_guest(tx, vm.node, vm, vm.generation)
     pinnings.release_on(tx, vm.id, vm.node)
     move(tx, vm, recovery.node, firmware=former.firmware, power="off" if former.stays_off else vm.power)
-    with contextlib.suppress(Problem):  # it has kept its cores, unless the end of an `ha prepare` has released them
+    with contextlib.suppress(Problem):  # it has kept its cores, unless the end of an `ha protect` has released them
         pinnings.book(tx, vm.id, recovery.node, demand)
     for disk in former.disks:
         storage.remove_retained_disk(tx, recovery.node, disk.path)

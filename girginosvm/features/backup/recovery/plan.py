@@ -194,7 +194,7 @@ def _plan_promotion(db: Reader | Tx, vm: Vm, other: str, request: RecoveryReques
             phrase("the other copy of VM {name} is on node {node}, which is down too", name=vm.name, node=where),
             hint=phrase(
                 "repair one of both hosts; if {node} is lost for good, remove it, and the VM comes from a backup: "
-                "girginosvm membership remove {node} --lost",
+                "girginosvm cluster remove {node} --lost",
                 node=where,
             ),
         )
@@ -212,7 +212,7 @@ def _plan_promotion(db: Reader | Tx, vm: Vm, other: str, request: RecoveryReques
             ),
             hint=phrase(
                 "repair its host if possible; to use this copy as it is, without the VM's later writes: "
-                "girginosvm drbd promote {name} --force",
+                "girginosvm vm recover --from-replica {name} --force",
                 name=vm.name,
             ),
         )

@@ -13,6 +13,7 @@ from girginosvm.features.ha.guest_probe.queries import Screenshot
     response=Screenshot,
 )
 class ShowRestoreTestScreenshot(AgentRequest, frozen=True, kw_only=True):
-    """The command line writes a PNG image to the standard output: `girginosvm vm backup screenshot 7c9e > boot.png`."""
+    """The command line writes a PNG image to the standard output: `girginosvm vm backup show --screenshot 7c9e
+    > boot.png`."""
 
     backup: BackupRef

@@ -135,13 +135,13 @@ def nothing_to_restore(db: Database, destination: str) -> NotFound:
     hint: Message | str
     if not destination and (sites := all_sites(db)):
         why = phrase("this cluster has lost none, and a second site needs --destination")
-        hint = f"girginosvm vm backup restore-all --destination {get_destination(db, sites[0].destination).name}"
+        hint = f"girginosvm vm backup restore --all --destination {get_destination(db, sites[0].destination).name}"
     elif not destination:
         why = phrase("no VM is missing, or all missing ones are left out")
-        hint = phrase("a destination may have further backups: girginosvm backup scan DESTINATION")
+        hint = phrase("a destination may have further backups: girginosvm vm backup scan DESTINATION")
     else:
         name = get_destination(db, destination).name
-        why, hint = phrase("no backup is listed at destination {name}", name=name), f"girginosvm backup scan {name}"
+        why, hint = phrase("no backup is listed at destination {name}", name=name), f"girginosvm vm backup scan {name}"
         if db.one("SELECT 1 FROM vm_backup WHERE destination = ? LIMIT 1", (destination,)):
             why = phrase("each VM that is listed at destination {name} exists, was deleted or is left out", name=name)
         why = scan_failure(db, destination) or why
@@ -179,7 +179,7 @@ def to_request(
     chosen = other if other and mapping.other_lines == "use" else own
     if chosen is None:
         raise NotFound(
-            "vm-backup-missing", phrase("it has no intact backup"), hint="girginosvm backup scan DESTINATION"
+            "vm-backup-missing", phrase("it has no intact backup"), hint="girginosvm vm backup scan DESTINATION"
         )
     spec = get_backup(db, chosen.id).spec
     nics = assignment.interfaces(spec.nics) if assignment else spec.nics

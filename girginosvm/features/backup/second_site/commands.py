@@ -60,8 +60,8 @@ def _parse_ms(pointer: str, text: str) -> int:
 )
 class SetSecondSite(Command, frozen=True, kw_only=True):
     """The cluster then scans the destination, boots its backups in restore tests, and raises an alert when the copy of
-    a VM is old. `vm backup restore-all --destination` brings all VMs up here. The destination has to be read-only, and
-    the cluster needs its recovery key. What is left out stays as it is; a list replaces the former one."""
+    a VM is old. `vm backup restore --all --destination` brings all VMs up here. The destination has to be read-only,
+    and the cluster needs its recovery key. What is left out stays as it is; a list replaces the former one."""
 
     destination: DestinationRef
     networks: Networks = None
@@ -130,7 +130,7 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
     audit="end the second site for destination {destination}",
     response=dict[str, str],
     levels=(4,),
-    examples=("girginosvm backup site rm s3-prod",),
+    examples=("girginosvm backup site delete s3-prod",),
 )
 class RemoveSecondSite(Command, frozen=True, kw_only=True):
     """Scans, restore tests and the alert end. The destination, its backups and restored VMs stay."""

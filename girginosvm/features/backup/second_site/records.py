@@ -69,7 +69,7 @@ def get_site(db: Database, destination: str) -> Site:
     detail = phrase(
         "this cluster is not a second site for destination {name}", name=get_destination(db, destination).name
     )
-    raise NotFound("second-site-missing", detail, hint="girginosvm backup site list")
+    raise NotFound("second-site-missing", detail, hint="girginosvm backup site status --destinations")
 
 
 def all_sites(db: Database) -> list[Site]:

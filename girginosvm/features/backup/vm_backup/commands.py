@@ -71,7 +71,7 @@ def _only_destination(tx: Tx, vm: str) -> str:
     if destinations:
         detail, hint = phrase("name one of the destinations with --destination"), "girginosvm backup destination list"
     else:
-        detail, hint = phrase("there is no destination for backups yet"), "girginosvm backup destination add --help"
+        detail, hint = phrase("there is no destination for backups yet"), "girginosvm backup destination create --help"
     raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/destination", detail),))
 
 
@@ -106,9 +106,9 @@ class CancelVmBackup(Command, frozen=True, kw_only=True):
     levels=(3, 5),
 )
 class ProtectVmBackup(Command, frozen=True, kw_only=True):
-    """Neither a backup policy nor `vm backup rm` deletes a protected backup. `backup deletion show` says whether only
-    administrators can end a protection. Each destination's place of a backup has a protection of its own: `differs_at`
-    names those that this request has left otherwise."""
+    """Neither a backup policy nor `vm backup delete` deletes a protected backup. `backup deletion show` says whether
+    only administrators can end a protection. Each destination's place of a backup has a protection of its own:
+    `differs_at` names those that this request has left otherwise."""
 
     backup: BackupRef
     off: Annotated[bool, field("End the protection.")] = False
@@ -149,7 +149,7 @@ def _name_destinations(tx: Tx, differing: list[StoredBackup]) -> dict[str, str |
     levels=(3,),
 )
 class RemoveVmBackup(Command, frozen=True, kw_only=True):
-    """`backup undelete` brings it back, for the time that `backup deletion show` names. Its copies at other
+    """`vm backup undelete` brings it back, for the time that `backup deletion show` names. Its copies at other
     destinations stay, and the other backups of the VM stay complete."""
 
     backup: BackupRef

@@ -201,8 +201,8 @@ def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> V
     ),
 )
 class ListVmBackups(ListQuery, frozen=True, kw_only=True):
-    """Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `backup scan` adds those that
-    only a destination has."""
+    """Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `vm backup scan` adds those
+    that only a destination has."""
 
     vm: Annotated[
         str, field("VM, also a deleted one, by name, project/name or ID; empty: all VMs.", max_length=127)

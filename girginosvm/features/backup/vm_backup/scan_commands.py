@@ -99,7 +99,7 @@ class ScanStarted(msgspec.Struct, frozen=True):
     response=ScanStarted,
     status=202,
     levels=(3, 4),
-    examples=("girginosvm backup scan s3-prod", "girginosvm backup scan s3-prod --at 2026-05-18T03:00:00Z"),
+    examples=("girginosvm vm backup scan s3-prod", "girginosvm vm backup scan s3-prod --at 2026-05-18T03:00:00Z"),
 )
 class ScanDestination(Command, frozen=True, kw_only=True):
     """Backups that `vm backup list` lacks are added to it, also those of another cluster if its recovery key was added.

@@ -123,7 +123,7 @@ def require_no_newer_disks(db: Database, spec: VmSpec, request: RestoreRequest, 
             "disks-intact",
             phrase("VM {name} has disks that are newer than the backup: {paths}", name=spec.name, paths=paths),
             hint=phrase(
-                "to use them: girginosvm vm backup restore-all --vm {name}; to take the backup all the same, add "
+                "to use them: girginosvm vm backup restore --all --vm {name}; to take the backup all the same, add "
                 "--despite-disks",
                 name=spec.name,
             ),

@@ -107,11 +107,11 @@ class ReportMember(Command, frozen=True, kw_only=True):
     response=DrainResult,
     levels=(1, 2),
     positionals=("node",),
-    examples=("girginosvm membership drain", "girginosvm membership drain n3"),
+    examples=("girginosvm node maintenance on --drain", "girginosvm node maintenance on --drain n3"),
 )
 class DrainMember(Command, frozen=True, kw_only=True):
-    """Its VMs move to other nodes, a few at a time, and return after `membership undrain`. `node evacuation` shows
-    which are still there, and why. Until then the node stays a member and gets no new VMs."""
+    """Its VMs move to other nodes, a few at a time, and return after `node maintenance off --drain`. `node maintenance
+    status` shows which are still there, and why. Until then the node stays a member and gets no new VMs."""
 
     node: NodeRef = ""
     keep_vms: Annotated[bool, field("Leave the VMs on the node. They stop when you shut down the host.", since=2)] = (
@@ -124,7 +124,7 @@ class DrainMember(Command, frozen=True, kw_only=True):
             raise SafetyCheckFailed(
                 "last-member",
                 phrase("cannot drain node {name}: no other node is left that could take over its vote", name=row.name),
-                hint=phrase("girginosvm membership undrain NODE, for a drained node that keeps running"),
+                hint=phrase("girginosvm node maintenance off --drain NODE, for a drained node that keeps running"),
             )
         if not self.keep_vms:
             require_no_needed_copy(tx, self.node, row.name)
@@ -168,7 +168,7 @@ class UndrainMember(Command, frozen=True, kw_only=True):
     audit="set the leader preference of node {node} to {order}",
     response=LeaderPreferenceResult,
     positionals=("node",),
-    examples=("girginosvm membership lead n1 --order first",),
+    examples=("girginosvm node set n1 --leader first",),
     name="OrderLead",
 )
 class SetLeaderPreference(Command, frozen=True, kw_only=True):

@@ -71,7 +71,7 @@ def node_of(reader: Reader, token: str) -> tuple[str, str] | None:
     summary="Create a join token, valid for 10 minutes and one node",
     response=JoinToken,
     status=201,
-    examples=("girginosvm membership token create",),
+    examples=("girginosvm cluster token create",),
 )
 class CreateJoinToken(AgentRequest, frozen=True, kw_only=True):
     """The token is shown only once, together with the command for the node that joins. A witness joins with such a
@@ -137,13 +137,13 @@ class ListJoinTokens(ListQuery, frozen=True, kw_only=True):
     summary="Revoke a join token",
     audit="revoke join token {token}",
     response=dict[str, str],
-    examples=("girginosvm membership token revoke 3f9a1c20d4e7",),
+    examples=("girginosvm cluster token delete 3f9a1c20d4e7",),
 )
 class RevokeJoinToken(Command, frozen=True, kw_only=True):
     """No node can join with the token any more. A node that has joined with it stays a member; to remove it, use
-    `membership remove`."""
+    `cluster remove`."""
 
-    token: Annotated[NameOrId, field("ID of the token, from `membership token list`.", resource="join-token")]
+    token: Annotated[NameOrId, field("ID of the token, from `cluster token list`.", resource="join-token")]
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = tx.load_one(

@@ -27,7 +27,7 @@ from girginosvm.state.versions import since
     destructive=True,
     preview_path="/v1/membership/members/{member}/parting",
     levels=(1, 2, 5),
-    examples=("girginosvm membership remove n3", "girginosvm membership remove n3 --lost --dry-run"),
+    examples=("girginosvm cluster remove n3", "girginosvm cluster remove n3 --lost --dry-run"),
 )
 class RemoveMember(Command, frozen=True, kw_only=True):
     """The node loses its vote, and a CA rotation invalidates its keys. The host can join again later, as a new member.

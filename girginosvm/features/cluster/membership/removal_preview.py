@@ -127,7 +127,7 @@ def describe_recovery(db: Reader, node_name: str, vms: list[str]) -> str:
         return (
             f"these VMs have all their disks in shared pools, and move to other nodes: {format_names(tuple(vms))}. "
             f"They stay off; to have them started, first run: girginosvm node recover {node_name}. A VM that no node "
-            "can take now leaves the list, and girginosvm vm backup restore-all brings it back with its disks"
+            "can take now leaves the list, and girginosvm vm backup restore --all brings it back with its disks"
         )
     return (
         f"--lost deletes VMs whose disks are all in shared pools, and outlast the host: {format_names(tuple(vms))}. "

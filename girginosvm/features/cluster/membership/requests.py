@@ -17,18 +17,18 @@ from girginosvm.features.cluster.membership.commands import HostPort, Level, Mem
     summary="Join this node to a cluster",
     response=responses.JoinResult,
     status=202,
-    examples=("girginosvm membership join --center https://192.0.2.10:1997 --token-file - <<< ops-...",),
+    examples=("girginosvm cluster join --center https://192.0.2.10:1997 --token-file - <<< ops-...",),
 )
 class JoinCluster(AgentRequest, frozen=True, kw_only=True):
     """The cluster takes over the node's VMs, disks and images, and running VMs keep running. The node's own users, API
     tokens and event log are not taken over: they stay in an archive on the node. First create a join token on a node of
-    the cluster: `membership token create`."""
+    the cluster: `cluster token create`."""
 
     other_statuses = ((200, "What the join would do. Nothing was changed."),)
 
     center: Annotated[str, field("Address of any node of the cluster: https://HOST:PORT.", max_length=300)]
     token: Annotated[
-        str, field("Join token, from `membership token create`.", min_length=10, max_length=200, sensitive=True)
+        str, field("Join token, from `cluster token create`.", min_length=10, max_length=200, sensitive=True)
     ]
     confirm: Annotated[bool, field("Needed if the node has VMs or images, which the cluster takes over.")] = False
     rehearse: Annotated[
@@ -48,7 +48,7 @@ class JoinCluster(AgentRequest, frozen=True, kw_only=True):
     summary="Join this host as a witness: it votes and runs no VMs",
     response=responses.JoinResult,
     status=202,
-    examples=("girginosvm witness add --center https://192.0.2.10:1997 --token-file - <<< ops-...",),
+    examples=("girginosvm cluster join --witness --center https://192.0.2.10:1997 --token-file - <<< ops-...",),
 )
 class AddWitness(AgentRequest, frozen=True, kw_only=True):
     """A cluster with only two voting nodes accepts no changes while one of them is down. With a witness as the third
@@ -56,7 +56,7 @@ class AddWitness(AgentRequest, frozen=True, kw_only=True):
 
     center: Annotated[str, field("Address of any node of the cluster: https://HOST:PORT.", max_length=300)]
     token: Annotated[
-        str, field("Join token, from `membership token create`.", min_length=10, max_length=200, sensitive=True)
+        str, field("Join token, from `cluster token create`.", min_length=10, max_length=200, sensitive=True)
     ]
 
 
@@ -69,12 +69,12 @@ class AddWitness(AgentRequest, frozen=True, kw_only=True):
     status=202,
     destructive=True,
     preview_path="/v1/membership/leave",
-    examples=("girginosvm membership leave --confirm",),
+    examples=("girginosvm cluster leave --confirm",),
 )
 class LeaveCluster(AgentRequest, frozen=True, kw_only=True):
     """The node becomes a new cluster of its own; its previous data is kept in an archive. Delete its VMs first. If the
     other nodes have already removed this node, it can leave with VMs: they keep running, but unmanaged. Use
-    `membership join` instead to keep them managed."""
+    `cluster join` instead to keep them managed."""
 
     confirm: Annotated[bool, field("Confirm that the node leaves.")] = False
 
@@ -155,10 +155,10 @@ class ShowMembership(AgentRequest, frozen=True, kw_only=True):
     name="ForeseeRemoval",
 )
 class PreviewRemoval(AgentRequest, frozen=True, kw_only=True):
-    """Changes nothing. `membership remove --dry-run` shows this."""
+    """Changes nothing. `cluster remove --dry-run` shows this."""
 
     member: Annotated[NameOrId, field("Node to remove.", resource="member")]
-    lost: Annotated[bool, field("As in `membership remove --lost`: together with the VMs on it.")] = False
+    lost: Annotated[bool, field("As in `cluster remove --lost`: together with the VMs on it.")] = False
 
 
 @action(
@@ -169,6 +169,6 @@ class PreviewRemoval(AgentRequest, frozen=True, kw_only=True):
     name="ForeseeLeaving",
 )
 class PreviewLeave(AgentRequest, frozen=True, kw_only=True):
-    """Changes nothing. `membership leave --dry-run` shows this."""
+    """Changes nothing. `cluster leave --dry-run` shows this."""
 
     confirm: Annotated[bool, field("Has no effect here.")] = False

@@ -235,7 +235,7 @@ def _invalid_token_error() -> Unauthenticated:
     return Unauthenticated(
         "join-token",
         phrase("the join token is not valid: it is unknown, older than 10 minutes, used, or revoked"),
-        hint=phrase("create a new one on a node of the cluster: girginosvm membership token create"),
+        hint=phrase("create a new one on a node of the cluster: girginosvm cluster token create"),
     )
 
 

@@ -211,10 +211,10 @@ def _record_return(tx: Tx, node: str) -> None:
     summary="Place no new VMs on a node",
     audit="cordon node {node}",
     response=CordonState,
-    examples=("girginosvm node cordon h2 --why disks",),
+    examples=("girginosvm node maintenance on --cordon h2 --why disks",),
 )
 class CordonNode(Command, frozen=True, kw_only=True):
-    """The VMs on the node stay there and keep running. `node uncordon` allows new VMs again."""
+    """The VMs on the node stay there and keep running. `node maintenance off --cordon` allows new VMs again."""
 
     node: Node
 
@@ -265,8 +265,8 @@ class MaintenanceState(msgspec.Struct, frozen=True):
     examples=("girginosvm node maintenance on h2 --why firmware",),
 )
 class BeginMaintenance(Command, frozen=True, kw_only=True):
-    """Its VMs move to other nodes, a few at a time, and return after the maintenance. `node evacuation` shows which
-    are still there, and why."""
+    """Its VMs move to other nodes, a few at a time, and return after the maintenance. `node maintenance status` shows
+    which are still there, and why."""
 
     node: Node
     keep_vms: Annotated[bool, field("Leave the VMs on the node. They stop when you shut down the host.", since=2)] = (
@@ -333,7 +333,7 @@ class EndMaintenance(Command, frozen=True, kw_only=True):
     summary="Set the failure domain of a node: a rack, a room, a power feed",
     audit="set the failure domain of node {node} to {domain}",
     response=dict[str, str],
-    examples=("girginosvm node domain h2 --domain rack1",),
+    examples=("girginosvm node set h2 --domain rack1",),
     name="SetDomain",
 )
 class SetFailureDomain(Command, frozen=True, kw_only=True):
@@ -370,7 +370,7 @@ class NodeTags(msgspec.Struct, frozen=True):
     audit="set the tags of node {node}",
     response=NodeTags,
     levels=(4,),
-    examples=("girginosvm node tags h2 --tag istanbul,nvme",),
+    examples=("girginosvm node set h2 --tag istanbul,nvme",),
 )
 class SetNodeTags(Command, frozen=True, kw_only=True):
     """They replace the present ones. No VM is moved. Tenants see only the tags that are locations of their plans or

@@ -9,7 +9,8 @@ from girginosvm.state.records import Database
 RESERVED_SQL: Final = """SELECT node, CASE scope WHEN 'node' THEN node_bytes ELSE domain_bytes END AS bytes
   FROM node_reserve, reserve_policy WHERE scope <> 'none'"""
 RESERVE_HINT: Final = phrase(
-    "girginosvm ha reserve list shows the memory that is reserved for failovers, and ha reserve set none releases it"
+    "girginosvm ha status --reserves shows the memory that is reserved for failovers, "
+    "and ha reserve set none releases it"
 )
 
 

@@ -389,12 +389,12 @@ def _placement_error(result: PlacementResult) -> Problem:
             return Unavailable("cpu-incompatible", detail, retry_after_s=2)
         case "cpu-incompatible":
             hint = phrase(
-                "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot"
+                "choose a model that all nodes offer (girginosvm node list --cpu-models); a guest gets it with a reboot"
             )
             if any(candidate.message_code == "cpu-features" for candidate in candidates):
                 hint = phrase(
                     "{hint}; if the guest does not use these features, an administrator can override the check with "
-                    "`vm migrate --ignore-cpu-features`, or for all VMs with `cpu-model ignore`",
+                    "`vm migrate --ignore-cpu-features`, or for all VMs with `cluster cpu-model set --ignore-feature`",
                     hint=hint,
                 )
             return Conflict(code, detail, hint=hint)

@@ -38,13 +38,13 @@ def _set_default(tx: Tx, model: str) -> DefaultCpuModel:
     response=DefaultCpuModel,
     levels=(3,),
     positionals=("cpu_model",),
-    examples=("girginosvm cpu-model set Skylake-Server-v5",),
+    examples=("girginosvm cluster cpu-model set Skylake-Server-v5",),
 )
 class SetDefaultCpuModel(Command, frozen=True, kw_only=True):
     """With a model that all nodes offer, VMs can move between hosts of different generations. Existing VMs keep their
     model; `vm set --cpu-model default` gives this one to a VM."""
 
-    cpu_model: Annotated[service.QemuName, field("CPU model, as `cpu-model list` shows it, or host.")]
+    cpu_model: Annotated[service.QemuName, field("CPU model, as `node list --cpu-models` shows it, or host.")]
 
     def apply(self, tx: Tx) -> DefaultCpuModel:
         return _set_default(tx, service.find_model(tx, self.cpu_model))
@@ -74,7 +74,10 @@ class ResetDefaultCpuModel(Command, frozen=True, kw_only=True):
     audit="set the ignored CPU features",
     response=DefaultCpuModel,
     levels=(5,),
-    examples=("girginosvm cpu-model ignore --feature mpx,pku", 'girginosvm cpu-model ignore --feature ""'),
+    examples=(
+        "girginosvm cluster cpu-model set --ignore-feature mpx,pku",
+        'girginosvm cluster cpu-model set --ignore-feature ""',
+    ),
 )
 class IgnoreCpuFeatures(Command, frozen=True, kw_only=True):
     """It holds for each migration, also in a maintenance or an upgrade of hosts, and for saved memory. A guest that

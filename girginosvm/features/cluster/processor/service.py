@@ -71,7 +71,7 @@ def find_model(db: Reader | Tx, name: str) -> str:
             if model.name.lower() == name.lower():
                 return model.name
     detail = phrase("no node offers the CPU model {name}", name=name)
-    hint = phrase("girginosvm cpu-model list shows the models and their nodes")
+    hint = phrase("girginosvm node list --cpu-models shows the models and their nodes")
     raise Invalid("cpu-model-unknown", detail, hint=hint, errors=(field_error("/cpu_model", detail),))
 
 
@@ -87,7 +87,7 @@ def find_machine_type(tx: Tx, name: str, node_ids: Iterable[str]) -> str:
         matches = [kind for host in hosts.values() for kind in host.machine_types if kind.lower() == name.lower()]
         detail = phrase("no node offers the machine type {name}", name=name)
     if not matches:
-        hint = phrase("girginosvm node cpu NODE shows the machine types of a node")
+        hint = phrase("girginosvm node show --cpu NODE shows the machine types of a node")
         raise Invalid("machine-type-unknown", detail, hint=hint, errors=(field_error("/machine_type", detail),))
     return matches[0]
 
@@ -164,7 +164,7 @@ def require_startable(tx: Tx, settings: ProcessorSettings, node_ids: Iterable[st
     for node in node_ids:
         if node in unsuitable:
             name = nodes.node_name(tx, node)
-            hint = phrase("girginosvm node cpu {name} shows what the node offers", name=name)
+            hint = phrase("girginosvm node show --cpu {name} shows what the node offers", name=name)
             raise Conflict(
                 "cpu-incompatible",
                 phrase("node {name} {reason}", name=name, reason=unsuitable[node][1].message),

@@ -22,19 +22,22 @@ from girginosvm.state.tx import Tx
     audit="switch the safeguard {safeguard}",
     response=dict[str, str],
     levels=(5,),
-    examples=("girginosvm safeguard set join-level --enabled", "girginosvm safeguard set join-level --no-enabled"),
+    examples=(
+        "girginosvm cluster safeguard set join-level --enabled",
+        "girginosvm cluster safeguard set join-level --no-enabled",
+    ),
 )
 class SetSafeguard(Command, frozen=True, kw_only=True):
     """It holds for the whole cluster. The checklist has a line for each safeguard that is off."""
 
-    safeguard: Annotated[SafeguardName, field("The safeguard, as `safeguard list` names it.")]
+    safeguard: Annotated[SafeguardName, field("The safeguard, as `cluster safeguard list` names it.")]
     enabled: Annotated[bool | None, field("Whether the rule holds.")] = None
 
     def validate(self) -> None:
         """Raise Invalid if the request does not say what to do."""
         if self.enabled is None:
             detail = phrase("say whether the safeguard is switched on or off")
-            hint = f"girginosvm safeguard set {self.safeguard} --enabled"
+            hint = f"girginosvm cluster safeguard set {self.safeguard} --enabled"
             raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/enabled", detail),))
 
     def apply(self, tx: Tx) -> dict[str, str]:

@@ -28,7 +28,7 @@ def describe_safeguard(db: Database, name: SafeguardName) -> SafeguardState:
     permission="safeguard.read",
     summary="List the stricter rules, and whether they are on",
     response=Safeguards,
-    examples=("girginosvm safeguard list", "girginosvm safeguard list -f json"),
+    examples=("girginosvm cluster safeguard list", "girginosvm cluster safeguard list -f json"),
 )
 class ListSafeguards(Query, frozen=True, kw_only=True):
     """A safeguard is on in a new cluster. In an upgraded cluster it is off until an administrator switches it on."""

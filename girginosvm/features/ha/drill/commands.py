@@ -33,12 +33,12 @@ _Drill = Annotated[int, field("Index of the log entry that has begun the drill."
     response=OperationStarted,
     status=202,
     levels=(3,),
-    examples=("girginosvm ha test web01 --depth boot",),
+    examples=("girginosvm ha drill --run web01 --depth boot",),
 )
 class StartDrill(Command, frozen=True, kw_only=True):
     """`check` tests the conditions of a failover. `boot` starts a snapshot of the standby node's copy without network,
     and waits for its guest agent. `switch` migrates the VM to the standby node and back. `compare` reads both copies.
-    The VM keeps running. `ha status` shows the results, and `schedule add --action drill` repeats a drill.
+    The VM keeps running. `ha status` shows the results, and `vm schedule create --action drill` repeats a drill.
 
     On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare."""
 

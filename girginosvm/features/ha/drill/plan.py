@@ -105,7 +105,7 @@ def why_no_standby(reader: Reader, vm: str) -> Message:
         return message("ha.not-replicated")
     if protections.has_shared_standby(reader, vm):
         return message("ha.no-standby", pools=", ".join(pool.name for pool in pools_of(reader, vm)))
-    return phrase("other nodes can use its disks, but it is not prepared for a failover: girginosvm ha prepare")
+    return phrase("other nodes can use its disks, but it is not prepared for a failover: girginosvm ha protect")
 
 
 def judge_check(reader: Reader, run: DrillRun, now_ms: int) -> Verdict | None:
@@ -167,4 +167,6 @@ def _judge_return(reader: Reader, run: DrillRun, moves: list[Operation], now_ms:
     if activity.is_busy(reader, run.vm, activity.BACKUP):  # the VM returns after it
         return _BUSY_TOO_LONG
     node = nodes.node_name(reader, run.home)
-    return Verdict("failed", phrase("the VM has not returned; girginosvm node evacuation {node} says why", node=node))
+    return Verdict(
+        "failed", phrase("the VM has not returned; girginosvm node maintenance status {node} says why", node=node)
+    )

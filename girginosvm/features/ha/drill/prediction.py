@@ -203,4 +203,4 @@ def require_present_state(reader: Reader) -> None:
     """Raise NoQuorum on a node that is cut off: it would predict from a state that a failure has already ended."""
     if reader.viewpoint.cut_off:
         detail = phrase("this node is cut off from the cluster, so it cannot say what a further failure would do")
-        raise NoQuorum("no-fresh-read", detail, hint="girginosvm quorum")
+        raise NoQuorum("no-fresh-read", detail, hint="girginosvm status --quorum")

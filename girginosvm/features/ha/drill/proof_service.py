@@ -24,11 +24,11 @@ from girginosvm.state.tx import Tx
 
 def require_prepared(tx: Tx, vm: Vm, depth: Depth) -> None:
     """Raise an error unless a VM can fail over, and has what a drill of this depth needs."""
-    hint = f"girginosvm ha prepare {vm.name}"
+    hint = f"girginosvm ha protect {vm.name}"
     is_shared = has_only_fenced_disks(tx, vm.id)
     if is_shared and depth == "compare":
         detail = phrase("VM {name} has no copies to compare: all nodes use the same disks", name=vm.name)
-        raise Conflict("drill-failed", detail, hint=f"girginosvm ha test {vm.name} --depth boot")
+        raise Conflict("drill-failed", detail, hint=f"girginosvm ha drill --run {vm.name} --depth boot")
     if not fences.can_fail_over(tx, vm.id):
         detail = (
             phrase("VM {name} is not prepared for a failover", name=vm.name)
@@ -40,7 +40,7 @@ def require_prepared(tx: Tx, vm: Vm, depth: Depth) -> None:
         refuse_live_migration(tx, vm)
     if depth == "compare" and not tx.value("SELECT verifiable FROM replica_set WHERE vm = ?", (vm.id,)):
         detail = phrase("the copies of VM {name} are from before release 0.3.0, and cannot be compared", name=vm.name)
-        raise Conflict("drill-failed", detail, hint=clauses([f"girginosvm ha unprepare {vm.name}", hint]))
+        raise Conflict("drill-failed", detail, hint=clauses([f"girginosvm ha unprotect {vm.name}", hint]))
 
 
 def lacks_guest(tx: Tx, vm: Vm, depth: Depth) -> bool:

@@ -91,7 +91,7 @@ class DrillOutage(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> OutageDrill:
         if self.node and self.domain:
             detail = phrase("name either a node or a failure domain")
-            raise Invalid("query-invalid", detail, hint=phrase("girginosvm ha outages lists all of them"))
+            raise Invalid("query-invalid", detail, hint=phrase("girginosvm ha what-if --all lists all of them"))
         require_present_state(reader)
         outage, outcomes = _predict(reader, self._failures(reader))[0]
         outcomes.sort(key=lambda vm: (get_args(Outcome).index(vm.outcome), vm.starts_after_ms or 0, vm.vm))
@@ -105,7 +105,7 @@ class DrillOutage(Query, frozen=True, kw_only=True):
         if failures:
             return failures
         detail = phrase("no node is in failure domain {domain}", domain=self.domain)
-        raise NotFound("node-missing", detail, hint=phrase("girginosvm ha outages lists all of them"))
+        raise NotFound("node-missing", detail, hint=phrase("girginosvm ha what-if --all lists all of them"))
 
 
 @action(
@@ -116,8 +116,8 @@ class DrillOutage(Query, frozen=True, kw_only=True):
     response=Outages,
 )
 class ListOutages(Query, frozen=True, kw_only=True):
-    """A lost quorum is the worst, then the most VMs that stay down, then the most that restart. `ha drill --node` and
-    `ha drill --domain` name the VMs."""
+    """A lost quorum is the worst, then the most VMs that stay down, then the most that restart. `ha what-if --node` and
+    `ha what-if --domain` name the VMs."""
 
     computes_long = True
 

@@ -59,12 +59,12 @@ FailoverOnly = Annotated[
     response=OperationStarted,
     status=202,
     levels=(2, 3),
-    examples=("girginosvm ha prepare web01", "girginosvm ha prepare web01 --node node2"),
+    examples=("girginosvm ha protect web01", "girginosvm ha protect web01 --node node2"),
 )
 class PrepareVm(Command, frozen=True, kw_only=True):
     """Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by
-    itself after `ha arm`, otherwise with `drbd promote`. A running VM keeps running meanwhile, and pauses for a moment
-    at the end.
+    itself after `ha arm`, otherwise with `vm recover --from-replica`. A running VM keeps running meanwhile, and pauses
+    for a moment at the end.
 
     For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any
     if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old
@@ -228,7 +228,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
     levels=(2,),
     destructive=True,
     preview_path="/v1/vms/{vm}",
-    examples=("girginosvm drbd promote web01",),
+    examples=("girginosvm vm recover --from-replica web01",),
 )
 class PromoteReplica(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from its network and the other node. Otherwise the VM can run
@@ -352,13 +352,13 @@ def state_of_copy(tx: Reader | Tx, vm: str, node: str) -> str:
     status=202,
     levels=(2, 3),
     positionals=("vm",),
-    examples=("girginosvm drbd recover", "girginosvm drbd recover web01 --discard node1"),
+    examples=("girginosvm ha repair", "girginosvm ha repair web01 --discard node1"),
 )
 class RecoverReplicas(Command, frozen=True, kw_only=True):
     """Run it after the repair of a disk whose copy DRBD has detached. Nodes connect by themselves after a failure or a
     reboot. Only if both copies were written separately (a split brain), you have to decide which one is overwritten;
-    `drbd status` shows what each of them has. Copies that are connected and up to date stay as they are. The answer is
-    the number of replicated VMs whose nodes were asked; `drbd status` shows the result."""
+    `ha status --replicas` shows what each of them has. Copies that are connected and up to date stay as they are. The
+    answer is the number of replicated VMs whose nodes were asked; `ha status --replicas` shows the result."""
 
     vm: Annotated[str, field("VM; empty: all.", resource="vm", max_length=127)] = ""
     discard: Annotated[
@@ -436,7 +436,8 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
                     other_name=name,
                 ),
                 hint=phrase(
-                    "if you need the other copy, switch host {name} off, then run: girginosvm drbd promote {vm}",
+                    "if you need the other copy, switch host {name} off, then run: "
+                    "girginosvm vm recover --from-replica {vm}",
                     name=name,
                     vm=row.name,
                 ),

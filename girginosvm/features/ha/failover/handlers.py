@@ -1,4 +1,4 @@
-"""The preflight checks of `ha prepare`, and of the removal of a node: no VM may run twice or lose its disks."""
+"""The preflight checks of `ha protect`, and of the removal of a node: no VM may run twice or lose its disks."""
 
 from __future__ import annotations
 
@@ -168,7 +168,7 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
                 "the node was not removed: another node has the disks of its VM {movable}, and can run it",
                 movable=movable[0],
             ),
-            hint=f"girginosvm {'ha' if fenced_pools(reader) else 'drbd'} promote {movable[0]}",
+            hint=f"girginosvm vm recover --{'failover' if fenced_pools(reader) else 'from-replica'} {movable[0]}",
         )
     vms = nodes.vm_names_on(reader, member)
     is_online = members.membership_of(reader, member) == "member" and member not in nodes.unreachable_nodes(reader)
@@ -182,7 +182,8 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
                     "the node was not removed: the cluster has no leader that could check whether it is switched off"
                 ),
                 hint=phrase(
-                    "girginosvm quorum shows which voting nodes are unreachable; start them, or repair the network"
+                    "girginosvm status --quorum shows which voting nodes are unreachable; start them, "
+                    "or repair the network"
                 ),
                 retry_after_s=1,
             )

@@ -48,7 +48,7 @@ class ArmedPolicy(Policy, frozen=True, kw_only=True):
     examples=("girginosvm ha arm", "girginosvm ha arm --dead-after 5s"),
 )
 class ArmHa(Command, frozen=True, kw_only=True):
-    """When a host fails, its prepared VMs (`ha prepare`) start on their standby node, whether their disks are
+    """When a host fails, its prepared VMs (`ha protect`) start on their standby node, whether their disks are
     replicated or on Ceph or NFS. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes,
     of which one can be a witness.
 
@@ -171,7 +171,7 @@ def require_prepared(tx: Tx, vm: str) -> None:
     if not row.prepared:
         detail = phrase("the disks of VM {name} are not replicated", name=row.name)
         raise NotFound(
-            "not-replicated", detail, hint=phrase("replicate them first: girginosvm ha prepare {name}", name=row.name)
+            "not-replicated", detail, hint=phrase("replicate them first: girginosvm ha protect {name}", name=row.name)
         )
 
 
@@ -218,7 +218,7 @@ class PauseFailover(Command, frozen=True, kw_only=True):
     levels=(2,),
 )
 class ResumeFailover(Command, frozen=True, kw_only=True):
-    """Ends `ha pause`."""
+    """Ends `ha set --pause`."""
 
     vm: VmRef
 

@@ -307,7 +307,7 @@ class ListProtections(ListQuery, frozen=True, kw_only=True):
     response=responses.Protections,
 )
 class ListFlaps(ListQuery, frozen=True, kw_only=True):
-    """A VM that fails over too often, or whose guest hangs too often, is put on hold. `ha unflap` ends that."""
+    """A VM that fails over too often, or whose guest hangs too often, is put on hold. `ha set --end-hold` ends that."""
 
     def fetch(self, reader: Reader) -> responses.Protections:
         times_ms = (reader.log_time_ms, reader.log_time_ms - FLAP_WINDOW_MS)
@@ -384,7 +384,7 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
     permission="ha.read",
     summary="List the decisions about failovers, the newest first",
     response=responses.RecordedDecisions,
-    examples=("girginosvm ha history --limit 200", "girginosvm ha history --filter vm=web01 -f yaml"),
+    examples=("girginosvm ha status --history --limit 200", "girginosvm ha status --history --filter vm=web01 -f yaml"),
 )
 class ListDecisions(ListQuery, frozen=True, kw_only=True):
     """Also the decisions to do nothing. JSON and YAML have facts and timelines. The last 10,000 are kept."""
@@ -401,7 +401,7 @@ class ListDecisions(ListQuery, frozen=True, kw_only=True):
     permission="ha.read",
     summary="Show whether automatic failover is on, and what it has done",
     response=responses.HaSummary,
-    examples=("girginosvm ha summary --last 1h",),
+    examples=("girginosvm ha status --summary --last 1h",),
 )
 class SummarizeHa(Query, frozen=True, kw_only=True):
     """The settings of the cluster, the number of protected VMs, and the failovers of a period."""

@@ -45,7 +45,7 @@ class VmHaSettings(VmFailoverSettings, frozen=True):
 )
 class ChangeHaSettings(Command, frozen=True, kw_only=True):
     """Settings that are not given stay as they are. If the standby node lacks the memory for all VMs of a failed host,
-    those with a lower priority stay off. `--probe` and `--watchdog` are for any VM, also without `ha prepare` and
+    those with a lower priority stay off. `--probe` and `--watchdog` are for any VM, also without `ha protect` and
     `ha arm`."""
 
     vm: VmRef

@@ -77,7 +77,7 @@ def standby_of_companions(tx: Tx, vm: Vm, named: str) -> str:
             other=prepared[0].name,
             node=nodes.node_name(tx, prepared[0].standby),
         )
-        raise Conflict("rule-forbids", detail, hint=f"girginosvm ha prepare {vm.name}")
+        raise Conflict("rule-forbids", detail, hint=f"girginosvm ha protect {vm.name}")
     return prepared[0].standby
 
 

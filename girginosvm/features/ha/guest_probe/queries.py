@@ -108,6 +108,7 @@ def _guest_probe(reader: Reader, row: _Watched) -> GuestProbe:
     response=Screenshot,
 )
 class ShowScreenshot(AgentRequest, frozen=True, kw_only=True):
-    """The command line writes a PNG image to the standard output: `girginosvm ha screenshot web01 > web01.png`."""
+    """The command line writes a PNG image to the standard output: `girginosvm ha explain --screenshot web01 >
+    web01.png`."""
 
     vm: VmRef

@@ -38,7 +38,7 @@ class FailbackStarted(msgspec.Struct, frozen=True):
 )
 class FailBack(Command, frozen=True, kw_only=True):
     """They keep running, and move a few at a time, each when its copy on the node is up to date and the node can take
-    it. `node evacuation` shows those that are still away, and why. `ha status -f yaml` has the former node of
+    it. `node maintenance status` shows those that are still away, and why. `ha status -f yaml` has the former node of
     each VM."""
 
     node: Annotated[NameOrId, field("The node that had failed.", resource="node")]

@@ -32,7 +32,7 @@ from girginosvm.state.versions import since
     levels=(5,),
 )
 class FulfilProtection(Command, frozen=True, kw_only=True):
-    """Sent by the VM's node. It runs `ha prepare` or `ha unprepare` with all their checks, and stores a refusal."""
+    """Sent by the VM's node. It runs `ha protect` or `ha unprotect` with all their checks, and stores a refusal."""
 
     vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]

@@ -35,12 +35,12 @@ from girginosvm.state.tx import Tx
     levels=(4,),
     destructive=True,
     preview_path="/v1/vms/{vm}",
-    examples=("girginosvm ha promote web01", "girginosvm ha promote web01 --node node4"),
+    examples=("girginosvm vm recover --failover web01", "girginosvm vm recover --failover web01 --node node4"),
 )
 class PromoteVm(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from the VM's networks. Otherwise two hosts can answer for its
     addresses. On a shared pool the VM has all its writes, and starts when the old host can no longer write there. With
-    replicated disks this is `drbd promote`. A VM that was stopped stays off."""
+    replicated disks this is `vm recover --from-replica`. A VM that was stopped stays off."""
 
     vm: VmRef
     node: Annotated[
@@ -58,7 +58,7 @@ class PromoteVm(Command, frozen=True, kw_only=True):
             return promote(tx, row, self.node)
         if self.node not in ("", protections.standby_node(tx, self.vm, row.node)):
             detail = phrase("VM {name} can start only on the node with the other copy of its disks", name=row.name)
-            raise Conflict("replica-elsewhere", detail, hint=f"girginosvm ha promote {row.name}")
+            raise Conflict("replica-elsewhere", detail, hint=f"girginosvm vm recover --failover {row.name}")
         return PromoteReplica(vm=self.vm).apply(tx)
 
 

@@ -88,9 +88,9 @@ class AcknowledgeAlert(Command, frozen=True, kw_only=True):
     status=201,
     levels=(3,),
     examples=(
-        'girginosvm alert silence --node node2 --duration 2h --why "new memory"',
-        "girginosvm alert silence --rule backup-overdue --vm web01 --duration 7d",
-        "girginosvm alert silence --all --duration 30m",
+        'girginosvm alert silence create --node node2 --duration 2h --why "new memory"',
+        "girginosvm alert silence create --rule backup-overdue --vm web01 --duration 7d",
+        "girginosvm alert silence create --all --duration 30m",
     ),
 )
 class SilenceAlerts(Command, frozen=True, kw_only=True):

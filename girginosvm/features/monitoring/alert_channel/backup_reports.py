@@ -35,7 +35,10 @@ def _invalid(pointer: str, detail: Message) -> Invalid:
     audit="set the backup report of channel {channel}",
     response=dict[str, str | None],
     levels=(4,),
-    examples=("girginosvm backup report set ops --at 07:00", "girginosvm backup report set ops --at off"),
+    examples=(
+        "girginosvm alert channel set ops --backup-report 07:00",
+        "girginosvm alert channel set ops --backup-report off",
+    ),
 )
 class SetBackupReport(Command, frozen=True, kw_only=True):
     """It is sent also if all is well, or if nothing was backed up. So a day without it means that something is wrong.

@@ -100,7 +100,7 @@ async def check_channel(context: NodeContext, request: requests.CheckAlertChanne
     answers = dict(zip(voters.values(), await asyncio.gather(*map(ask, voters)), strict=True))
     results = sorted(filter(None, answers.values()), key=lambda result: result.node)
     if not results:
-        raise Unavailable("node-unreachable", phrase("no voting node is reachable"), hint="girginosvm quorum")
+        raise Unavailable("node-unreachable", phrase("no voting node is reachable"), hint="girginosvm status --quorum")
     failures = [
         phrase("{subject}: {reason}", subject=result.node, reason=result.problem_said)
         for result in results

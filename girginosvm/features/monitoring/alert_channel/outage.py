@@ -92,4 +92,4 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
     def _advice(self) -> str:
         general = "Without a quorum there are no changes, failovers or other alerts, and protected VMs can freeze"
         of_host = (text[:1].upper() + text[1:] for text in self.vms_say)
-        return ". ".join([f"run `girginosvm quorum` on {self.node_name}", general, *of_host])
+        return ". ".join([f"run `girginosvm status --quorum` on {self.node_name}", general, *of_host])

@@ -68,10 +68,10 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
     status=201,
     positionals=("name",),
     examples=(
-        "girginosvm alert channel add ops --kind email --to ops@example.com --from cluster@example.com "
+        "girginosvm alert channel create ops --kind email --to ops@example.com --from cluster@example.com "
         "--host smtp.example.com --user cluster --password-file password.txt",
-        "girginosvm alert channel add chat --kind webhook --endpoint-file slack-url.txt --min-severity critical",
-        "girginosvm alert channel add alive --kind heartbeat --endpoint https://monitor.example.com/ping/cluster",
+        "girginosvm alert channel create chat --kind webhook --endpoint-file slack-url.txt --min-severity critical",
+        "girginosvm alert channel create alive --kind heartbeat --endpoint https://monitor.example.com/ping/cluster",
     ),
 )
 class AddAlertChannel(ChannelFields, frozen=True, kw_only=True):

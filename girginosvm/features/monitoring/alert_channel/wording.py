@@ -93,7 +93,7 @@ def _report_text(message: Notification, report: BackupReport, max_bytes: int) ->
         paragraphs = (
             f"Backups from {_time(report.since)} to {_time(report.until)}",
             "\n".join(lines[:count]),
-            f"The whole report: girginosvm backup report show{omitted}",
+            f"The whole report: girginosvm vm backup status --report{omitted}",
             _closing_paragraph(message),
         )
         text = "\n\n".join(filter(None, paragraphs)).encode()

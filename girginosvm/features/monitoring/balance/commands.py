@@ -28,8 +28,8 @@ from girginosvm.state.tx import Tx
     response=BalanceSettings,
     levels=(4,),
     examples=(
-        "girginosvm balance set --auto",
-        "girginosvm balance set --active-hours 22:00-06:00 --time-zone Europe/Istanbul",
+        "girginosvm cluster balance set --auto",
+        "girginosvm cluster balance set --active-hours 22:00-06:00 --time-zone Europe/Istanbul",
     ),
 )
 class SetBalance(Command, frozen=True, kw_only=True):
@@ -106,10 +106,10 @@ def _checked_zone(text: str) -> str:
     audit="cancel the waiting moves of balancing",
     response=dict[str, int],
     levels=(4,),
-    examples=("girginosvm balance cancel",),
+    examples=("girginosvm cluster balance cancel",),
 )
 class CancelBalance(Command, frozen=True, kw_only=True):
-    """Their VMs are left out of all plans for an hour. `vm migrate-cancel` ends a migration that runs."""
+    """Their VMs are left out of all plans for an hour. `vm migrate --cancel` ends a migration that runs."""
 
     def apply(self, tx: Tx) -> dict[str, int]:
         moves = waiting_moves(tx, tx.log_time_ms)

@@ -112,7 +112,7 @@ def _only(plan: Plan, vms: set[str]) -> Plan:
     moves = [move for move in plan.moves if vms.intersection(move.vm_ids)]
     if not moves:
         detail = phrase("the plan for the present load moves none of these VMs")
-        raise Conflict("balance-waits", detail, hint="girginosvm balance plan")
+        raise Conflict("balance-waits", detail, hint="girginosvm cluster balance status --plan")
     return msgspec.structs.replace(plan, moves=moves)
 
 

@@ -59,7 +59,7 @@ class ShowRecentLoad(AgentRequest, frozen=True, kw_only=True):
     permission="balance.read",
     summary="Show which moves would end a shortage or mend a rule",
     response=BalancePlan,
-    examples=("girginosvm balance plan",),
+    examples=("girginosvm cluster balance status --plan",),
 )
 class ShowBalancePlan(AgentRequest, frozen=True, kw_only=True):
     """Each move has its reason, the bytes to copy, and the load of both nodes before and after it. VMs move only away
@@ -73,11 +73,11 @@ class ShowBalancePlan(AgentRequest, frozen=True, kw_only=True):
     permission="balance.apply",
     summary="Make a plan, and carry out its moves",
     response=BalancePlan,
-    examples=("girginosvm balance apply", "girginosvm balance apply --vm web01"),
+    examples=("girginosvm cluster balance apply", "girginosvm cluster balance apply --vm web01"),
 )
 class ApplyBalance(AgentRequest, frozen=True, kw_only=True):
     """The plan is made anew from the present load, and has at most 32 moves. They run in the background as live
-    migrations, two at a time on each node; `balance status` shows them."""
+    migrations, two at a time on each node; `cluster balance status` shows them."""
 
     idempotent: ClassVar[bool] = True
 
@@ -93,7 +93,7 @@ class ApplyBalance(AgentRequest, frozen=True, kw_only=True):
     permission="balance.read",
     summary="Show the settings of balancing, and its moves",
     response=BalanceStatus,
-    examples=("girginosvm balance status",),
+    examples=("girginosvm cluster balance status",),
 )
 class ShowBalance(Query, frozen=True, kw_only=True):
     """The moves that wait or run, and the past ones, each with its reason and its result."""

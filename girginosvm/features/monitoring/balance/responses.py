@@ -79,7 +79,7 @@ class BalancePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BalanceSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings, as `balance set` takes them."""
+    """The settings, as `cluster balance set` takes them."""
 
     auto: bool
     hours: str

@@ -47,7 +47,7 @@ def _reason_for_automatic(db: Reader | Tx) -> Message | None:
     if not policy.is_automatic:
         return phrase("automatic balancing is off")
     if is_anything_lost(db):
-        return phrase("a node or a storage pool is lost: girginosvm incident")
+        return phrase("a node or a storage pool is lost: girginosvm status --incident")
     if not is_within(policy.hours, policy.time_zone, db.log_time_ms):
         return phrase("the time is outside its hours, {hours}", hours=policy.hours)
     return None
@@ -62,7 +62,9 @@ def require_no_wait(db: Reader | Tx, *, is_automatic: bool) -> None:
 def wait_error(reason: Message) -> Conflict:
     """Return the refusal of a plan or of a move."""
     return Conflict(
-        "balance-waits", phrase("cannot balance now: {reason}", reason=reason), hint="girginosvm balance plan"
+        "balance-waits",
+        phrase("cannot balance now: {reason}", reason=reason),
+        hint="girginosvm cluster balance status --plan",
     )
 
 

@@ -13,7 +13,7 @@ from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
 from girginosvm.features.monitoring.checklist.responses import LineName
 from girginosvm.state.tx import Tx
 
-_Line = Annotated[LineName, field("The line, as `checklist show` names it.")]
+_Line = Annotated[LineName, field("The line, as `status --checklist` names it.")]
 
 
 @action(
@@ -24,7 +24,7 @@ _Line = Annotated[LineName, field("The line, as `checklist show` names it.")]
     audit="dismiss line {line} of the checklist",
     response=dict[str, str],
     levels=(4, 5),
-    examples=('girginosvm checklist dismiss alerts --why "Prometheus alerts us"',),
+    examples=('girginosvm cluster checklist dismiss alerts --why "Prometheus alerts us"',),
 )
 class DismissChecklistLine(Command, frozen=True, kw_only=True):
     """The line no longer counts as open, and shows who has dismissed it and why. Give the reason with `--why`, or in
@@ -38,7 +38,7 @@ class DismissChecklistLine(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         if not (reason := tx.reason.strip()):
             detail = phrase("a line of the checklist is dismissed only with a reason")
-            hint = f"girginosvm checklist dismiss {self.line} --why REASON"
+            hint = f"girginosvm cluster checklist dismiss {self.line} --why REASON"
             raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/why", detail),))
         values = (self.line, tx.actor.name, tx.log_time_ms, reason)
         tx.execute("INSERT OR REPLACE INTO checklist_dismissal VALUES (?, ?, ?, ?)", values)
@@ -54,7 +54,7 @@ class DismissChecklistLine(Command, frozen=True, kw_only=True):
     audit="bring line {line} of the checklist back",
     response=dict[str, str],
     levels=(4, 5),
-    examples=("girginosvm checklist restore alerts",),
+    examples=("girginosvm cluster checklist dismiss --undo alerts",),
 )
 class RestoreChecklistLine(Command, frozen=True, kw_only=True):
     """A line that is not dismissed stays as it is."""

@@ -79,7 +79,7 @@ def _with_dismissal(found: ChecklistLine, dismissal: ChecklistDismissal) -> Chec
         found,
         state="ok" if found.state == "ok" else "dismissed",
         says=f"{found.says} (dismissed by {dismissal.by}: {dismissal.reason})",
-        next=f"girginosvm checklist restore {found.name}",
+        next=f"girginosvm cluster checklist dismiss --undo {found.name}",
         dismissal=dismissal,
     )
 
@@ -90,7 +90,7 @@ def _with_dismissal(found: ChecklistLine, dismissal: ChecklistDismissal) -> Chec
     permission="checklist.read",
     summary="Show what protects the cluster now, and what to do about the rest",
     response=Checklist,
-    examples=("girginosvm checklist show", "girginosvm checklist show -f json"),
+    examples=("girginosvm status --checklist", "girginosvm status --checklist -f json"),
 )
 class ShowChecklist(Query, frozen=True, kw_only=True):
     """It covers backups, the recovery key, restore tests, alerts, failover, second factors and the acceptance test.

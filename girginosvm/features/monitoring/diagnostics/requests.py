@@ -13,7 +13,7 @@ from girginosvm.features.monitoring.diagnostics.responses import Diagnosis, Loca
     permission="diagnostics.read",
     summary="Show whether the cluster has a quorum, and which nodes vote",
     response=Quorum,
-    examples=("girginosvm quorum",),
+    examples=("girginosvm status --quorum",),
 )
 class ShowQuorum(AgentRequest, frozen=True, kw_only=True):
     """Without a quorum, changes are not possible, and protected VMs can freeze. This command also works then. It names
@@ -27,7 +27,7 @@ class ShowQuorum(AgentRequest, frozen=True, kw_only=True):
     permission="diagnostics.read",
     summary="Ask the host of this node which VMs run, are frozen or wait",
     response=LocalVms,
-    examples=("girginosvm vm local",),
+    examples=("girginosvm vm list --local",),
 )
 class ListLocalVms(AgentRequest, frozen=True, kw_only=True):
     """The answer comes from libvirt, DRBD and the leases of the connected node, and needs no quorum."""

@@ -1,4 +1,4 @@
-"""REST answers of `quorum`, `doctor` and `vm local`."""
+"""REST answers of `quorum`, `doctor` and `vm list --local`."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class Check(msgspec.Struct, frozen=True):
 
 class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     """The results of all checks of one node, the worst first. ``verdict`` is the worst state among them.
-    ``checklist`` is that of `checklist show`, and has no part in the verdict."""
+    ``checklist`` is that of `status --checklist`, and has no part in the verdict."""
 
     verdict: State
     node: str

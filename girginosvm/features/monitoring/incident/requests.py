@@ -13,7 +13,7 @@ from girginosvm.features.monitoring.incident.responses import Incident
     permission="diagnostics.read",
     summary="Show what is down, frozen or restarted, and what to do next",
     response=Incident,
-    examples=("girginosvm incident", "girginosvm incident --limit 1000 -f json"),
+    examples=("girginosvm status --incident", "girginosvm status --incident --limit 1000 -f json"),
 )
 class ShowIncident(AgentRequest, frozen=True, kw_only=True):
     """An incident lasts while a node, the quorum or a storage pool is lost. This command changes nothing, and also

@@ -130,7 +130,7 @@ def _commands(seen: Sightings, causes: list[IncidentCause], affected: Affected) 
         elif cause.nodes:
             yield IncidentCommand(f"girginosvm storage pool check {name}", "tries the pool from every node")
         elif cause.kind == "pool":
-            yield IncidentCommand("girginosvm storage health", "shows the disks and mounts below the pools")
+            yield IncidentCommand("girginosvm status --storage", "shows the disks and mounts below the pools")
             yield IncidentCommand("girginosvm explain pool-unavailable", "says what to do if the disk is lost for good")
         elif cause.kind == "silent" or cause.host_answers or cause.stranded or not cause.vms:
             if cause.stranded:

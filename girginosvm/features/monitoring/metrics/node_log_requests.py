@@ -36,7 +36,10 @@ class NodeLog(msgspec.Struct, frozen=True):
     permission="nodelog.read",
     summary="Show the log of a node's host",
     response=NodeLog,
-    examples=("girginosvm node log h2 --min-severity warning", "girginosvm node log h2 --writer kernel --search nvme"),
+    examples=(
+        "girginosvm node show --log h2 --min-severity warning",
+        "girginosvm node show --log h2 --writer kernel --search nvme",
+    ),
 )
 class ShowNodeLog(AgentRequest, frozen=True, kw_only=True):
     """The newest lines that the services of girginosvm, libvirt and the kernel have written to the journal of systemd.

@@ -52,7 +52,7 @@ def gateway_address(network: Network, text: str) -> str:
     response=dict[str, str],
     status=201,
     levels=(2,),
-    examples=("girginosvm arpguard pin --bridge br-vsw --address 49.12.158.177 --mac aa:bb:cc:dd:ee:ff",),
+    examples=("girginosvm net gateway pin --bridge br-vsw --address 49.12.158.177 --mac aa:bb:cc:dd:ee:ff",),
 )
 class PinGateway(Command, frozen=True, kw_only=True):
     """All nodes then drop and report ARP and neighbour discovery in which another device claims the address. An IPv6
@@ -92,7 +92,7 @@ class PinGateway(Command, frozen=True, kw_only=True):
     audit="unpin {ip} in network {bridge}",
     response=dict[str, str],
     levels=(2,),
-    examples=("girginosvm arpguard unpin --bridge br-vsw --address 49.12.158.177",),
+    examples=("girginosvm net gateway pin --undo --bridge br-vsw --address 49.12.158.177",),
 )
 class UnpinGateway(Command, frozen=True, kw_only=True):
     """Do this before the gateway is replaced by another device."""
@@ -107,7 +107,7 @@ class UnpinGateway(Command, frozen=True, kw_only=True):
             raise NotFound(
                 "pin-missing",
                 phrase("{address} is not pinned on {bridge}", address=address, bridge=bridge),
-                hint="girginosvm arpguard status",
+                hint="girginosvm net list --gateways",
             )
         tx.event(
             "network.unpinned", "network", self.bridge, event_text("network.unpinned", address=address, bridge=bridge)

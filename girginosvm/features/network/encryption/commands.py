@@ -37,7 +37,7 @@ PublicKey = Annotated[
     response=dict[str, str],
     status=202,
     levels=(4,),
-    examples=("girginosvm cluster encryption on",),
+    examples=("girginosvm cluster encryption set --enabled",),
 )
 class EnableEncryption(Command, frozen=True, kw_only=True):
     """The nodes set up WireGuard (UDP ports 7789 and 7790) and test it. If a test fails, nothing changes. Otherwise
@@ -68,7 +68,7 @@ class EnableEncryption(Command, frozen=True, kw_only=True):
     response=dict[str, str],
     status=202,
     levels=(4,),
-    examples=("girginosvm cluster encryption off",),
+    examples=("girginosvm cluster encryption set --no-enabled",),
 )
 class DisableEncryption(Command, frozen=True, kw_only=True):
     """The nodes delete their tunnels and keys; an unreachable one does so when it returns. No guest stops; a

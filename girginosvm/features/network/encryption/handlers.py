@@ -1,4 +1,4 @@
-"""Answers `cluster encryption status` by asking each node."""
+"""Answers `status --encryption` by asking each node."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ class EncryptionStatus(msgspec.Struct, frozen=True, kw_only=True):
     permission="network.read",
     summary="Test the encryption between the nodes",
     response=EncryptionStatus,
-    examples=("girginosvm cluster encryption status", "girginosvm cluster encryption status --node h2"),
+    examples=("girginosvm status --encryption", "girginosvm status --encryption --node h2"),
 )
 class ShowEncryption(AgentRequest, frozen=True, kw_only=True):
     """Each node reads the state of its kernel now, and sends test packets through its tunnels. A witness has none."""

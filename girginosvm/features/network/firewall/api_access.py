@@ -58,7 +58,7 @@ class ListApiAccess(ListQuery, frozen=True, kw_only=True):
     audit="allow API access for VM {vm}",
     response=ApiAccess,
     levels=(3,),
-    examples=("girginosvm fw api allow billing01",),
+    examples=("girginosvm fw set --allow-api billing01",),
 )
 class AllowApiAccess(Command, frozen=True, kw_only=True):
     """The guest can then connect to the ports of the panel and API, and needs a token like any other client. The

@@ -146,7 +146,7 @@ class SetFirewall(Command, frozen=True, kw_only=True):
     response=FirewallChange,
     status=202,
     levels=(2,),
-    examples=("girginosvm fw preset web01 --name web",),
+    examples=("girginosvm fw set web01 --preset web",),
 )
 class SetPreset(Command, frozen=True, kw_only=True):
     """Incoming TCP ports: `web` 80 and 443, `db` 3306 and 5432 from the VM's own network, `ssh-only` 22, `locked` none.
@@ -172,7 +172,7 @@ class SetPreset(Command, frozen=True, kw_only=True):
     examples=("girginosvm fw apply web01 --end-connections",),
 )
 class ApplyFirewall(Command, frozen=True, kw_only=True):
-    """Waits until they are in force, and sets their counters to 0. `fw set` and `fw preset` do not need it."""
+    """Waits until they are in force, and sets their counters to 0. `fw set` and `fw set --preset` do not need it."""
 
     vm: VmRef
     end_connections: Annotated[

@@ -25,7 +25,7 @@ _Customers = Annotated[tuple[NameOrId, ...], msgspec.Meta(max_length=2000)]
     audit="enforce security group {group}",
     response=SecurityGroup,
     levels=(3,),
-    examples=("girginosvm fw group enforce no-smtp", "girginosvm fw group enforce no-smtp --exclude acme"),
+    examples=("girginosvm fw group set --enforce no-smtp", "girginosvm fw group set --enforce no-smtp --exclude acme"),
 )
 class EnforceGroup(Command, frozen=True, kw_only=True, rename={"exempt": "except"}):
     """Tenants cannot change these rules. Without options, they apply to all customers. The options replace those that

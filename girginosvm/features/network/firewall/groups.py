@@ -173,7 +173,7 @@ class RemoveGroup(Command, frozen=True, kw_only=True):
         name = get_group(tx, self.group).name
         if _is_enforced(tx, name):
             detail = phrase("cannot delete security group {name}: it is enforced for customers", name=name)
-            raise InUse("group-in-use", detail, hint=f"girginosvm fw group release {name}")
+            raise InUse("group-in-use", detail, hint=f"girginosvm fw group set --no-enforce {name}")
         tx.execute("DELETE FROM security_group WHERE id = ?", (self.group,))
         others = tx.load(StoredGroup, "SELECT * FROM security_group WHERE instr(rules, ?) ORDER BY id", (name,))
         users = [f"VM {use.vm_name}" for use in _uses(tx, name)]

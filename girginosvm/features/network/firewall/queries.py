@@ -38,7 +38,8 @@ class EffectiveRule(msgspec.Struct, frozen=True, kw_only=True):
 
 class Firewall(msgspec.Struct, frozen=True, kw_only=True):
     """The firewall of a VM. ``state`` is `unknown` while its node does not answer. ``policy`` is what `fw set` takes.
-    ``observed_rules``: those on the node, if they are others than ``rules``. ``api_access``: see `fw api allow`."""
+    ``observed_rules``: those on the node, if they are others than ``rules``. ``api_access``: see `fw set
+    --allow-api`."""
 
     vm: str
     node: str

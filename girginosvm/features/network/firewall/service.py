@@ -103,7 +103,7 @@ def require_chosen_policy(tx: Tx, vm: VmView, network_id: str) -> None:
             firewall=network.firewall,
             vm=vm.name,
         )
-        hint = phrase("choose one first, which may be open: girginosvm fw preset {vm} --name PRESET", vm=vm.name)
+        hint = phrase("choose one first, which may be open: girginosvm fw set {vm} --preset PRESET", vm=vm.name)
         raise Conflict("firewall-missing", detail, hint=hint)
 
 

@@ -50,7 +50,7 @@ class NetworkDevices(msgspec.Struct, frozen=True, kw_only=True):
     summary="List the network cards, bonds and bridges of the hosts",
     response=NetworkDevices,
     positionals=("node",),
-    examples=("girginosvm node network", "girginosvm node network h2"),
+    examples=("girginosvm node interface list", "girginosvm node interface list h2"),
 )
 class ListNetworkDevices(AgentRequest, frozen=True, kw_only=True):
     """Each host is asked now. The interfaces of VMs, and the devices of NAT networks, routed networks and VPCs, are

@@ -57,7 +57,7 @@ class LeasePeriods(msgspec.Struct, frozen=True):
     summary="List which VM had an address, and when",
     response=LeasePeriods,
     positionals=("address",),
-    examples=("girginosvm ipam history 203.0.113.7 --at 2026-05-18T14:30+03:00",),
+    examples=("girginosvm net address list --history 203.0.113.7 --at 2026-05-18T14:30+03:00",),
 )
 class ListLeaseHistory(ListQuery, frozen=True, kw_only=True):
     """Also deleted VMs, for as long as events are kept. An IPv6 address finds the VM that had its /64."""

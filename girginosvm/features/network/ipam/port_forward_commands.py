@@ -70,9 +70,9 @@ def _record_removal(tx: Tx, forward: StoredForward) -> None:
     levels=(3, 4),
     positionals=("vm",),
     examples=(
-        "girginosvm net forward add web01 --port 2222 --vm-port 22",
-        "girginosvm net forward add vpn01 --port 51820 --protocol udp",
-        "girginosvm net forward add voip01 --port 10000 --count 100 --protocol udp",
+        "girginosvm net forward create web01 --port 2222 --vm-port 22",
+        "girginosvm net forward create vpn01 --port 51820 --protocol udp",
+        "girginosvm net forward create voip01 --port 10000 --count 100 --protocol udp",
     ),
 )
 class AddForward(Command, frozen=True, kw_only=True):
@@ -171,7 +171,7 @@ class ChangeForward(Command, frozen=True, kw_only=True):
     audit="delete port forward {forward}",
     response=dict[str, str],
     levels=(3,),
-    examples=("girginosvm net forward rm tcp-2222",),
+    examples=("girginosvm net forward delete tcp-2222",),
 )
 class RemoveForward(Command, frozen=True, kw_only=True):
     """Its open connections end."""

@@ -28,7 +28,8 @@ _COLUMNS: Final = {"id": "id", "address": "text", "network": "name", "mac": "mac
 
 
 class Reservation(msgspec.Struct, frozen=True):
-    """A reserved address. ``mac``: the device on which `ipam sync` has seen it; empty if a user has reserved it."""
+    """A reserved address. ``mac``: the device on which `net address sync` has seen it; empty if a user has
+    reserved it."""
 
     id: str
     address: str
@@ -81,7 +82,7 @@ def record_event(tx: Tx, kind: str, network: Network, text: str) -> None:
     response=Reservations,
 )
 class ListReservations(ListQuery, frozen=True, kw_only=True):
-    """No new VM gets them. `ipam reserve` and `ipam sync` add them."""
+    """No new VM gets them. `net address reserve` and `net address sync` add them."""
 
     def fetch(self, reader: Reader) -> Reservations:
         page, cursor = load_page(_ListedReservation, reader, _SQL, _COLUMNS, self)
@@ -100,10 +101,10 @@ class ListReservations(ListQuery, frozen=True, kw_only=True):
     response=dict[str, str],
     levels=(2,),
     positionals=("address",),
-    examples=("girginosvm ipam reserve servers 192.0.2.150 --notes printer",),
+    examples=("girginosvm net address reserve servers 192.0.2.150 --notes printer",),
 )
 class ReserveAddress(Command, frozen=True, kw_only=True):
-    """It stays reserved until `ipam release`."""
+    """It stays reserved until `net address release`."""
 
     network: NetworkRef
     address: Address

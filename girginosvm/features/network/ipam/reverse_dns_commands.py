@@ -29,10 +29,10 @@ def invalid(pointer: str, detail: Message | str) -> Invalid:
     audit="set a reverse DNS name of VM {vm}",
     response=dict[str, str],
     levels=(3,),
-    examples=("girginosvm rdns set web01 --address 203.0.113.10 --name mail.example.com",),
+    examples=("girginosvm net rdns set web01 --address 203.0.113.10 --name mail.example.com",),
 )
 class SetReverseName(Command, frozen=True, kw_only=True):
-    """girginosvm runs no name server: `rdns zone` prints the records for yours."""
+    """girginosvm runs no name server: `net rdns list --zone-file` prints the records for yours."""
 
     vm: VmRef
     address: Annotated[str, field("A public address of the VM; empty: its only IPv4 address.", max_length=64)] = ""

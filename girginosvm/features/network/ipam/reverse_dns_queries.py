@@ -69,8 +69,8 @@ class ListReverseNames(ListQuery, frozen=True, kw_only=True):
     summary="Print the PTR records of a network for a zone file",
     response=ReverseZone,
     examples=(
-        "girginosvm rdns zone --cidr 203.0.113.0/24",
-        "girginosvm rdns zone --cidr 203.0.113.64/26 --zone 64/26.113.0.203.in-addr.arpa",
+        "girginosvm net rdns list --zone-file --cidr 203.0.113.0/24",
+        "girginosvm net rdns list --zone-file --cidr 203.0.113.64/26 --zone 64/26.113.0.203.in-addr.arpa",
     ),
 )
 class ShowReverseZone(Query, frozen=True, kw_only=True):

@@ -60,7 +60,7 @@ class ListSeenAddresses(AgentRequest, frozen=True, kw_only=True):
 )
 class SyncAddresses(Command, frozen=True, kw_only=True):
     """All nodes ask the guest agents of their VMs, also of unmanaged ones. Bridged networks are scanned with ARP: the
-    first 1,024 addresses of each range. Other differences are listed, for `ipam repair`."""
+    first 1,024 addresses of each range. Other differences are listed, for `net address repair`."""
 
     network: OptionalNetwork = ""
     dry_run: DryRun = False
@@ -77,11 +77,11 @@ class SyncAddresses(Command, frozen=True, kw_only=True):
     audit="repair the assigned addresses",
     response=Comparison,
     levels=(2,),
-    examples=("girginosvm ipam repair --dry-run",),
+    examples=("girginosvm net address repair --dry-run",),
 )
 class RepairAddresses(SyncAddresses, frozen=True, kw_only=True):
-    """Like `ipam sync`. It also restores missing leases, and releases what `ipam sync` has reserved for devices that
-    are gone, if all nodes answer. No VM loses an address."""
+    """Like `net address sync`. It also restores missing leases, and releases what `net address sync` has reserved for
+    devices that are gone, if all nodes answer. No VM loses an address."""
 
 
 @action(

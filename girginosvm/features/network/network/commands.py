@@ -47,15 +47,15 @@ _RangeLimit = Annotated[str, msgspec.Meta(max_length=15)]
     levels=(1, 2, 3),
     positionals=("name",),
     examples=(
-        "girginosvm net pool add pub-eu --cidr 49.12.158.176/29 --gateway 49.12.158.177 --bridge br-vsw",
-        "girginosvm net pool add --name lab --kind nat --cidr 10.20.0.0/24 --gateway 10.20.0.1 --bridge br-lab",
-        "girginosvm net pool add extra --address 203.0.113.7,198.51.100.9 --bridge br-extra",
+        "girginosvm net create pub-eu --cidr 49.12.158.176/29 --gateway 49.12.158.177 --bridge br-vsw",
+        "girginosvm net create --name lab --kind nat --cidr 10.20.0.0/24 --gateway 10.20.0.1 --bridge br-lab",
+        "girginosvm net create extra --address 203.0.113.7,198.51.100.9 --bridge br-extra",
     ),
 )
 class AddNetwork(NetworkFields, frozen=True, kw_only=True):
     """Every node creates the bridge, if it does not exist. VMs in the network get their addresses from the range.
     Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. With `--file`, this is
-    `net pool import`."""
+    `net create --file`."""
 
     def validate(self) -> None:
         check_dhcp(define_network(self.without_ranges()), self.dhcp)
@@ -99,11 +99,11 @@ class AddNetwork(NetworkFields, frozen=True, kw_only=True):
     response=dict[str, list[dict[str, str]]],
     status=201,
     levels=(2, 3),
-    examples=("girginosvm net pool import --file pools.yaml",),
+    examples=("girginosvm net create --file pools.yaml",),
 )
 class ImportNetworks(Command, frozen=True, kw_only=True):
     """All of them are created, or none. The file is a list in YAML or JSON. Each entry has the options of
-    `net pool add`, and `range` with `start` and `end`. Without `kind`, a network with addresses is routed, unless it
+    `net create`, and `range` with `start` and `end`. Without `kind`, a network with addresses is routed, unless it
     has a VLAN or its bridge exists on the connected node."""
 
     document: Annotated[str, field("The list of networks.", max_length=128 * 1024, file="file")]
@@ -125,9 +125,9 @@ class ImportNetworks(Command, frozen=True, kw_only=True):
     response=dict[str, str],
     levels=(2, 3),
     examples=(
-        "girginosvm net pool set extra --add-address 203.0.113.8 --firewall ssh-only",
-        "girginosvm net pool set lab --dns 9.9.9.9,1.1.1.1 --range-end 10.20.0.200",
-        "girginosvm net pool set default --dhcp",
+        "girginosvm net set extra --add-address 203.0.113.8 --firewall ssh-only",
+        "girginosvm net set lab --dns 9.9.9.9,1.1.1.1 --range-end 10.20.0.200",
+        "girginosvm net set default --dhcp",
     ),
 )
 class ChangeNetwork(Command, frozen=True, kw_only=True):
@@ -215,7 +215,7 @@ def _require_leases_inside(tx: Tx, network: Network, start: int, end: int) -> No
             network=network.name,
             address=address,
         )
-        hint = phrase("choose a wider range, or change that address; girginosvm ipam leases shows its VM")
+        hint = phrase("choose a wider range, or change that address; girginosvm net address list shows its VM")
         raise InUse("network-in-use", detail, hint=hint)
 
 

@@ -70,7 +70,7 @@ class NetworkFields(Command, frozen=True, kw_only=True):
         Literal["bridge", "nat", "routed", "vpc"],
         field(
             "`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades; "
-            "`routed`: it routes their own addresses; `vpc`: see `vpc create`."
+            "`routed`: it routes their own addresses; `vpc`: see `net vpc create`."
         ),
     ] = "bridge"
     dns: Annotated[

@@ -1,4 +1,4 @@
-"""Reads a file with networks, in JSON or YAML. Its keys are the options of `net pool add`. Pure."""
+"""Reads a file with networks, in JSON or YAML. Its keys are the options of `net create`. Pure."""
 
 from __future__ import annotations
 

@@ -32,7 +32,9 @@ def require_not_reserved(db: Database, network: Network, address: str) -> None:
     """Raise Conflict ``address-taken`` if the address is reserved."""
     if is_reserved(db, network.id, address):
         hint = phrase(
-            "if it is free now: girginosvm ipam release {network} {address}", network=network.name, address=address
+            "if it is free now: girginosvm net address release {network} {address}",
+            network=network.name,
+            address=address,
         )
         raise Conflict(
             "address-taken",

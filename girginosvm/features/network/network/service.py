@@ -177,13 +177,13 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
                 bridge=bridge,
             ),
             hint=phrase(
-                "create the network first: girginosvm net pool add NAME --bridge {bridge} --cidr NETWORK", bridge=bridge
+                "create the network first: girginosvm net create NAME --bridge {bridge} --cidr NETWORK", bridge=bridge
             ),
         )
     network = max(networks, key=lambda each: sum(_contains(each, text) for text in addresses))
     text = address = next((text for text in addresses if ":" not in text), "")
     expected_leases.give_way(tx, network.id, mac, addresses)
-    reservations.release_device(tx, network.id, mac)  # `ipam sync` may have reserved it for this very VM
+    reservations.release_device(tx, network.id, mac)  # `net address sync` may have reserved it for this very VM
     assign_ipv6(tx, network, vm=vm, nic=nic, mac=mac, requested=next((text for text in addresses if ":" in text), ""))
     if network.cidr:
         number = _check_existing_address(tx, network, address, node) if address else _longest_free_address(tx, network)

@@ -25,7 +25,7 @@ from girginosvm.state.tx import Tx
     status=201,
     levels=(2, 3),
     positionals=("name",),
-    examples=("girginosvm vpc create acme-net --cidr 10.0.0.0/24 --project acme",),
+    examples=("girginosvm net vpc create acme-net --cidr 10.0.0.0/24 --project acme",),
 )
 class CreateVpc(Command, frozen=True, kw_only=True):
     """VMs join it with `vm create --network NAME`. Other networks may have the same addresses. The nodes exchange its

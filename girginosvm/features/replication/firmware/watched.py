@@ -5,7 +5,7 @@ from typing import Final
 from girginosvm.features.replication.protection.service import PREPARED_VMS
 from girginosvm.features.shared import activity
 
-# A condition on ``vm``. One on shared pools can be recovered without `ha prepare`, and its TPM may hold its disks' key.
+# A condition on ``vm``. One on shared pools can be recovered without `ha protect`, and its TPM may hold its disks' key.
 # The trial boot of an import must leave nothing.
 OUTLASTS_HOST: Final = f"""(vm.id IN ({PREPARED_VMS}) OR EXISTS (SELECT 1 FROM shared_pool s
   CROSS JOIN vm_disk d ON d.vm = vm.id AND d.n = 0 AND +d.pool = s.pool

@@ -73,6 +73,8 @@ class ReportUnprotected(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         _own_protection(tx, self.vm, self.node)
         protections.end_protection(tx, self.vm)
-        if not self.connected:  # `drbd promote` has to know it, also if the node fails before its next report
+        if (
+            not self.connected
+        ):  # `vm recover --from-replica` has to know it, also if the node fails before its next report
             fences.record_lone_writes(tx, self.vm)
         return {"vm": self.vm}

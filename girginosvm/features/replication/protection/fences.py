@@ -18,7 +18,7 @@ FENCES: Final[tuple[Fence, ...]] = (DRBD, SHARED)
 
 
 def can_fail_over(db: Reader | Tx, vm: str) -> bool:
-    """Return whether a standby node could use the disks that a VM has now: `ha prepare` has ended."""
+    """Return whether a standby node could use the disks that a VM has now: `ha protect` has ended."""
     return any(fence.covers(db, vm) for fence in FENCES)
 
 

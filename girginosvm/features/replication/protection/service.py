@@ -16,7 +16,7 @@ from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-# A VM is *prepared* from the request of `ha prepare` on, also while it has lost its standby node.
+# A VM is *prepared* from the request of `ha protect` on, also while it has lost its standby node.
 PREPARED_VMS: Final = "SELECT vm FROM replica_set"
 # Those on shared pools. They have no copies, and so no port.
 SHARED_VMS: Final = "SELECT vm FROM replica_set WHERE port = 0"

@@ -4,7 +4,7 @@ from typing import Final
 
 from girginosvm.core.registry import Backfill, SchemaChange
 
-# VMs that have a standby node get the wish, except those whose disks are just being copied back by `ha unprepare`.
+# VMs that have a standby node get the wish, except those whose disks are just being copied back by `ha unprotect`.
 _PREPARED: Final = """INSERT OR IGNORE INTO protection_wish (vm) SELECT id FROM vm WHERE id BETWEEN ?1 AND ?2
 AND EXISTS (SELECT 1 FROM replica r WHERE r.vm = vm.id AND NOT r.removing)
 AND NOT EXISTS (SELECT 1 FROM vm_migration m JOIN vm_disk d ON d.vm = m.vm

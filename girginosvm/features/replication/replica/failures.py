@@ -38,7 +38,7 @@ def describe_doubt(vm_name: str) -> HostError:
     """Return why a VM does not start from a copy that was attached again, but not compared with the other one."""
     detail = phrase(
         "the copy has had an error and may lack writes, so the VM waits for the other one; "
-        "if that is lost for good: girginosvm drbd recover {vm} --force",
+        "if that is lost for good: girginosvm ha repair {vm} --force",
         vm=vm_name,
     )
     return HostError("replica-detached", detail)
@@ -49,13 +49,13 @@ def describe_wait_for_last_write(vm_name: str, *, has_moved: bool) -> HostError:
     if has_moved:
         detail = phrase(
             "the host went off just as it got the VM, so its copy may lack the last write; the VM waits until the "
-            "copies are connected; to start without that write: girginosvm drbd recover {vm} --force",
+            "copies are connected; to start without that write: girginosvm ha repair {vm} --force",
             vm=vm_name,
         )
     else:
         detail = phrase(
             "after a boot the VM waits for the other copy, which may have newer writes; "
-            "to start without it: girginosvm drbd recover {vm} --force",
+            "to start without it: girginosvm ha repair {vm} --force",
             vm=vm_name,
         )
     return HostError("replica-not-ready", detail)
@@ -67,13 +67,13 @@ def describe_boot_wait(vm_name: str, seconds: int, *, may_lose_write: bool) -> H
         warning = phrase(
             "the host went off just as it got the VM, so its copy may lack the last write; the VM waits up to "
             "{seconds} s for the other host, and then starts without that write; to wait longer: "
-            "girginosvm safeguard set last-write --enabled",
+            "girginosvm cluster safeguard set last-write --enabled",
             seconds=seconds,
         )
         return HostError("replica-not-ready", warning)
     detail = phrase(
         "after a boot the VM waits up to {seconds} s for the other copy, which may have newer writes; "
-        "to start without it: girginosvm drbd recover {vm} --force",
+        "to start without it: girginosvm ha repair {vm} --force",
         seconds=seconds,
         vm=vm_name,
     )
@@ -84,7 +84,7 @@ def describe_failure(failure: Failure, vm_name: str) -> HostError:
     """Return the problem that a node reports about its detached copy."""
     if failure is Failure.ERROR:
         detail = phrase(
-            "the copy was detached after an error of its disk; repair that, then run: girginosvm drbd recover {vm}",
+            "the copy was detached after an error of its disk; repair that, then run: girginosvm ha repair {vm}",
             vm=vm_name,
         )
         return HostError("replica-detached", detail)

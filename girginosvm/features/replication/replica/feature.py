@@ -11,13 +11,13 @@ from girginosvm.features.shared.needed_copies import IS_NEEDED
 
 _ONLY_CURRENT_COPY: Final = Block(
     phrase("it has the only up-to-date copy of the disks of these VMs"),
-    hint=phrase("try again when girginosvm drbd status shows both copies as up-to-date"),
+    hint=phrase("try again when girginosvm ha status --replicas shows both copies as up-to-date"),
     where=f"node = ?1 AND {IS_NEEDED}",
     level=3,
 )
 _KEPT_COPY: Final = Block(
     phrase("it keeps the earlier copy of the disks of these VMs until their new one is complete"),
-    hint=phrase("try again when girginosvm drbd status shows both copies as up-to-date"),
+    hint=phrase("try again when girginosvm ha status --replicas shows both copies as up-to-date"),
     where="node = ?1 AND waits",
 )
 

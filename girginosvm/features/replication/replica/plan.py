@@ -107,7 +107,9 @@ class DesiredReplica(protection.DesiredProtection, frozen=True, kw_only=True):
     is_restorable: bool = False
     other_may_lack_write: bool = False
     can_end_discarding: bool = False  # from feature level 4, the VM's node can end ``discarded_node``, too
-    is_promoted_by_user: bool = False  # `drbd promote` has chosen this copy as it is, and it is not the primary yet
+    is_promoted_by_user: bool = (
+        False  # `vm recover --from-replica` has chosen this copy as it is, and it is not the primary yet
+    )
     is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
     has_abandoned_guest: bool = False  # the VM waits for the removal of that guest, which makes this node a secondary
     may_lack_last_write: bool = False  # this node has just got the VM, and may have had that write only in a cache

@@ -62,7 +62,7 @@ class _ListedCopy(Record, frozen=True, kw_only=True):
     permission="replica.read",
     summary="List the copies of replicated disks",
     response=Replicas,
-    examples=("girginosvm drbd status", "girginosvm drbd status --filter vm=web01"),
+    examples=("girginosvm ha status --replicas", "girginosvm ha status --replicas --filter vm=web01"),
 )
 class ListReplicas(ListQuery, frozen=True, kw_only=True):
     """Each VM that was prepared for high availability has its disks on two nodes. It can run on either of them as long

@@ -167,7 +167,7 @@ class ReplicaReconciler:
         return self._leases.open_interfaces(rows.desired, leases, queue, may_change_lease)
 
     async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
-        """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
+        """Return the copies on the host. If that fails, the error ends each `ha protect` that waits for this node."""
         try:
             return {replica.vm: replica for replica in await self._context.host.replicas.observe()}
         except Exception as error:

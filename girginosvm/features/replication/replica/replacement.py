@@ -86,7 +86,7 @@ def require_usable_source(db: Reader | Tx, vm: VmView) -> None:
         detail = phrase(
             "cannot replace a copy of VM {name} yet: the one on its node {node} is not ready", name=vm.name, node=node
         )
-        raise Unavailable("replica-not-ready", detail, hint="girginosvm drbd status", retry_after_s=5)
+        raise Unavailable("replica-not-ready", detail, hint="girginosvm ha status --replicas", retry_after_s=5)
 
 
 @since(level=3, before=legacy.replace_standby)

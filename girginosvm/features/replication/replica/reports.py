@@ -246,7 +246,7 @@ def _name(tx: Tx, vm: str) -> str:
     levels=(3,),
 )
 class ReportKeptCopy(Command, frozen=True, kw_only=True):
-    """Sent by the VM's node after a deletion or `ha unprepare`. The other copy is then deleted, or retained."""
+    """Sent by the VM's node after a deletion or `ha unprotect`. The other copy is then deleted, or retained."""
 
     vm: Vm
     node: Node

@@ -139,7 +139,7 @@ def require_no_split_after_error(db: Reader | Tx, row: VmView) -> None:
     name = nodes.node_name(db, standby)
     hint = phrase(
         "DRBD keeps the copies apart; to give up all writes that only {standby} has: "
-        "girginosvm drbd recover {name} --discard {standby} --force",
+        "girginosvm ha repair {name} --discard {standby} --force",
         name=row.name,
         standby=name,
     )
@@ -148,7 +148,7 @@ def require_no_split_after_error(db: Reader | Tx, row: VmView) -> None:
 
 
 def record_lone_writes(tx: Tx, vm: str) -> None:
-    """Record that the VM's node writes without the other copy, which `drbd promote` has to know."""
+    """Record that the VM's node writes without the other copy, which `vm recover --from-replica` has to know."""
     tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ? AND port > 0", (vm,))
 
 
@@ -280,7 +280,7 @@ def rename(tx: Tx, vm: str, name: str) -> None:
 def require_replicas(tx: Tx, row: VmView) -> None:
     """Raise NotFound ``not-replicated`` unless a VM runs from replicated disks."""
     if not uses_replicas(tx, row.id):
-        hint = f"girginosvm ha promote {row.name}" if protections.has_shared_standby(tx, row.id) else ""
+        hint = f"girginosvm vm recover --failover {row.name}" if protections.has_shared_standby(tx, row.id) else ""
         raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name), hint=hint)
 
 
@@ -306,7 +306,7 @@ def require_local_disks(tx: Tx, row: VmView, what: Message | str) -> None:
     ``what`` completes "the VM cannot ..." in the error.
     """
     if replica_nodes(tx, row.id):
-        hint = phrase("end the replication for this: girginosvm ha unprepare {name}", name=row.name)
+        hint = phrase("end the replication for this: girginosvm ha unprotect {name}", name=row.name)
         raise Conflict(
             "replica-exists",
             phrase("VM {name} cannot {what} while its disks are replicated", name=row.name, what=what),

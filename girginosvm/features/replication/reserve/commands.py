@@ -23,7 +23,7 @@ from girginosvm.state.tx import Tx
 )
 class SetReserve(Command, frozen=True, kw_only=True):
     """New, larger and migrating VMs cannot take this memory; a failover uses it. No VM is moved or stopped for it, so a
-    node may lack a part of its reserve: `ha reserve list` shows that."""
+    node may lack a part of its reserve: `ha status --reserves` shows that."""
 
     scope: Annotated[Scope, field(SCOPE_HELP)]
 

@@ -143,7 +143,7 @@ def is_taken_over(db: Database, vm: str) -> bool:
 def awaited_grantor(db: Database, vm: str) -> str:
     """Return the former standby node whose last grant for the old guest of a VM may not have ended, if it is online.
 
-    For one that is unreachable, the user has vouched with `ha promote`.
+    For one that is unreachable, the user has vouched with `vm recover --failover`.
     """
     sql = (
         f"SELECT grantor FROM shared_takeover t JOIN {protections.ALL_NODES} r ON r.vm = t.vm AND r.node = grantor "

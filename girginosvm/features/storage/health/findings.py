@@ -113,7 +113,7 @@ RULES: Final = {
 def rule_of(code: str) -> Rule:
     """Return the rule of a code. A node of a later release may have reported one that this release does not know."""
     return RULES.get(code) or Rule(
-        "unknown", phrase("{text}", text=code), phrase("run girginosvm storage health on that node")
+        "unknown", phrase("{text}", text=code), phrase("run girginosvm status --storage on that node")
     )
 
 

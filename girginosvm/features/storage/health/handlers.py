@@ -1,4 +1,4 @@
-"""Answers `storage health`, from a scan of this node and by asking the others."""
+"""Answers `status --storage`, from a scan of this node and by asking the others."""
 
 from __future__ import annotations
 

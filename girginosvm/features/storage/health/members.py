@@ -25,7 +25,7 @@ def find_member(members: list[WatchedMember], text: str) -> WatchedMember:
     for member in exact or members:
         if text.lower() in (member.id, member.name.lower()):
             return member
-    raise NotFound("node-missing", phrase("node {node} does not exist", node=text), hint="girginosvm membership status")
+    raise NotFound("node-missing", phrase("node {node} does not exist", node=text), hint="girginosvm status")
 
 
 def load_members(reader: Reader) -> list[WatchedMember]:

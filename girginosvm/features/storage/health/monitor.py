@@ -1,4 +1,4 @@
-"""Scans the disks of this node for the reconciler, `storage health` and `doctor`, one scan at a time."""
+"""Scans the disks of this node for the reconciler, `status --storage` and `doctor`, one scan at a time."""
 
 from __future__ import annotations
 

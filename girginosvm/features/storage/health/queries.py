@@ -44,7 +44,7 @@ class _ListedDisk(StoredPart, frozen=True, kw_only=True):
     examples=("girginosvm storage disk list --physical --filter state!=ok",),
 )
 class ListPhysicalDisks(ListQuery, frozen=True, kw_only=True):
-    """Each node scans its disks every 5 minutes. `storage health` scans them now, and says what to do."""
+    """Each node scans its disks every 5 minutes. `status --storage` scans them now, and says what to do."""
 
     def fetch(self, reader: Reader) -> PhysicalDisks:
         stale = msgspec.json.encode([member.id for member in load_members(reader) if member.is_stale]).decode()

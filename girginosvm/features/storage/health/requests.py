@@ -13,7 +13,7 @@ from girginosvm.features.storage.health.responses import StorageHealth
     permission="disk.read",
     summary="Check disks, RAID arrays and free space",
     response=StorageHealth,
-    examples=("girginosvm storage health", "girginosvm storage health --node n2 -f json"),
+    examples=("girginosvm status --storage", "girginosvm status --storage --node n2 -f json"),
 )
 class ShowStorageHealth(AgentRequest, frozen=True, kw_only=True):
     """Every node reads SMART, the kernel's I/O errors, software RAID, and the free space of its pools and its database.

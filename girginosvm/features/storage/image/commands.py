@@ -38,7 +38,7 @@ from girginosvm.state.versions import since
 class PullImage(Command, frozen=True, kw_only=True):
     """The image is looked up in the mirror's signed catalogue and downloaded by the node that gets this request. Other
     nodes copy it when they need it. Without a mirror, administrators get the distribution's own cloud image; see `image
-    distribution list`. A later pull then adds the newer image under the name, and the old one stays for its VMs."""
+    list --distributions`. A later pull then adds the newer image under the name, and the old one stays for its VMs."""
 
     name: Annotated[ImageName, field("Name of the image in the mirror's catalogue, or in the built-in list.")]
     source: Annotated[
@@ -228,7 +228,7 @@ class UploadImage(StreamingRequest, frozen=True, kw_only=True):
     audit="delete image {image}",
     response=dict[str, str],
     destructive=True,
-    examples=("girginosvm image rm debian-12",),
+    examples=("girginosvm image delete debian-12",),
 )
 class RemoveImage(Command, frozen=True, kw_only=True):
     """All nodes delete their copy of the file. VMs and retained disks that are full clones are not affected."""

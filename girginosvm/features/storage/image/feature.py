@@ -58,7 +58,10 @@ MANIFEST: Final = Feature(
             "image",
             node=Call(service.fail_downloads_of),
             customer=Block(
-                phrase("these images are reserved for it"), hint="girginosvm image rm IMAGE", named_by="name", level=3
+                phrase("these images are reserved for it"),
+                hint="girginosvm image delete IMAGE",
+                named_by="name",
+                level=3,
             ),
         ),
         Holding(

@@ -49,7 +49,7 @@ def get_ready_image(db: Database, image: str) -> Image:
         raise Conflict(
             "image-lost",
             lost_reason(row),
-            hint=phrase("delete it (girginosvm image rm {name}), then upload it again", name=row.name),
+            hint=phrase("delete it (girginosvm image delete {name}), then upload it again", name=row.name),
         )
     return row
 

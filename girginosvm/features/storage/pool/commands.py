@@ -31,7 +31,9 @@ from girginosvm.state.versions import since
 
 DiskChoices = Annotated[
     tuple[Annotated[str, field("", max_length=200)], ...],
-    field("Empty disk as NODE:DISK, by its name or ID in `node disks`.", flag="disk", separated=True, max_length=64),
+    field(
+        "Empty disk as NODE:DISK, by its name or ID in `node list --disks`.", flag="disk", separated=True, max_length=64
+    ),
 ]
 # Without a dot or hyphen at the beginning, which LVM allows only in part.
 LvmName = Annotated[
@@ -56,11 +58,11 @@ LvmName = Annotated[
     levels=(1, 2, 4),
     positionals=("name",),
     examples=(
-        "girginosvm storage pool add fast --path /srv/fast",
-        "girginosvm storage pool add vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run",
-        "girginosvm storage pool add fast --volume-group vg0 --thin-pool tp0",
-        "girginosvm storage pool add ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE",
-        "girginosvm storage pool add nas --nfs nas.example.com:/vms",
+        "girginosvm storage pool create fast --path /srv/fast",
+        "girginosvm storage pool create vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run",
+        "girginosvm storage pool create fast --volume-group vg0 --thin-pool tp0",
+        "girginosvm storage pool create ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE",
+        "girginosvm storage pool create nas --nfs nas.example.com:/vms",
     ),
 )
 class AddPool(Command, frozen=True, kw_only=True):
@@ -277,7 +279,9 @@ class DeleteDisk(Command, frozen=True, kw_only=True):
                 phrase(
                     "cannot delete {path}: it belonged to an adopted VM and is outside all storage pools", path=row.path
                 ),
-                hint=phrase("remove it from the list (girginosvm storage disk forget), then delete the file by hand"),
+                hint=phrase(
+                    "remove it from the list (girginosvm storage disk delete --keep-data), then delete the file by hand"
+                ),
             )
         if user := user_of_disk(tx, row.node, row.path):
             raise InUse("disk-taken", phrase("cannot delete {path}: VM {users} uses it", path=row.path, users=user))

@@ -29,12 +29,12 @@ class Overcommit(msgspec.Struct, frozen=True):
     audit="set the overcommit of node {node} to {percent}%",
     response=Overcommit,
     levels=(3,),
-    examples=("girginosvm node overcommit node1 --percent 150",),
+    examples=("girginosvm node set node1 --overcommit 150",),
 )
 class SetMemoryOvercommit(Command, frozen=True, kw_only=True):
     """If the guests then use more than the host has, it swaps, or ends one of them. The memory that is reserved for the
     host, and huge pages, are never multiplied. A lower value stops and moves no VM, but can leave no room for
-    failovers: see `ha reserve list`."""
+    failovers: see `ha status --reserves`."""
 
     node: Annotated[NameOrId, field("Node.", resource="node")]
     percent: Annotated[int, field("Share of its memory that VMs can get; 100: no overcommit.", ge=100, le=400)]
@@ -55,7 +55,7 @@ class SetMemoryOvercommit(Command, frozen=True, kw_only=True):
     audit="set the overcommit of storage pool {pool} to {percent}%",
     response=Overcommit,
     levels=(3,),
-    examples=("girginosvm storage pool overcommit default --percent 200",),
+    examples=("girginosvm storage pool set default --overcommit 200",),
 )
 class SetPoolOvercommit(Command, frozen=True, kw_only=True):
     """It applies on each node. A new disk must still fit into the space that is really free above the reserve. If the

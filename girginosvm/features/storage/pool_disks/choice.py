@@ -15,13 +15,13 @@ _WORLD_WIDE: Final = ("naa.", "eui.", "uuid.")
 
 
 def _invalid(detail: Message) -> Invalid:
-    return Invalid("body-invalid", detail, hint="girginosvm node disks", errors=(field_error("/disks", detail),))
+    return Invalid("body-invalid", detail, hint="girginosvm node list --disks", errors=(field_error("/disks", detail),))
 
 
 def refusal(node: str, reason: Message, hint: str = "") -> SafetyCheckFailed:
     """Return the error for what the node with this name has against a request."""
     detail = phrase("on node {node}, {reason}", node=node, reason=reason)
-    return SafetyCheckFailed("disk-not-empty", detail, hint=hint or f"girginosvm node disks {node}")
+    return SafetyCheckFailed("disk-not-empty", detail, hint=hint or f"girginosvm node list --disks {node}")
 
 
 def group_by_node(choices: Sequence[str], names: Mapping[str, str]) -> dict[str, list[str]]:

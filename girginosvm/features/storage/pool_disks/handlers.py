@@ -167,7 +167,7 @@ async def _find_leftovers(context: NodeContext, name: str, actor: Actor) -> tupl
     if problems:
         raise problems[min(problems)]
     detail = phrase("no node has disks of a removed storage pool {name}", name=name)
-    raise NotFound("pool-missing", detail, hint="girginosvm node disks")
+    raise NotFound("pool-missing", detail, hint="girginosvm node list --disks")
 
 
 async def preview_release(context: NodeContext, request: requests.PreviewDiskRelease, actor: Actor) -> PoolDiskPlan:

@@ -16,7 +16,7 @@ from girginosvm.features.storage.pool_disks.responses import NodeDisks, PoolDisk
     summary="List the disks of nodes, and say which are empty",
     response=NodeDisks,
     positionals=("node",),
-    examples=("girginosvm node disks", "girginosvm node disks node2"),
+    examples=("girginosvm node list --disks", "girginosvm node list --disks node2"),
 )
 class ListNodeDisks(AgentRequest, frozen=True, kw_only=True):
     """`storage pool create --empty-disk` takes the empty ones. For each other disk or RAID array, the list says why it
@@ -32,7 +32,7 @@ class ListNodeDisks(AgentRequest, frozen=True, kw_only=True):
     response=DiskSurvey,
 )
 class SurveyDisks(AgentRequest, frozen=True, kw_only=True):
-    """Nodes ask each other this for `node disks`."""
+    """Nodes ask each other this for `node list --disks`."""
 
 
 @action(

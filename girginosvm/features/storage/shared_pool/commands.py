@@ -69,7 +69,7 @@ def require_orphan(db: Database, pool: str, path: str) -> None:
         detail = phrase(
             "the client {address} of a lost VM is not fenced, and may write to {path}", address=address, path=path
         )
-        hint = phrase("let its host join, or declare it lost: girginosvm membership remove NODE --lost")
+        hint = phrase("let its host join, or declare it lost: girginosvm cluster remove NODE --lost")
         raise InUse("pool-has-clients", detail, hint=hint)
 
 

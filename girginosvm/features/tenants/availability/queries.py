@@ -21,7 +21,7 @@ _MAX_INTERRUPTIONS: Final = 10_000
     permission="usage.read",
     summary="Show when and why a VM did not run in a month",
     response=Availability,
-    examples=("girginosvm vm availability web01 --month 2027-01",),
+    examples=("girginosvm vm show --availability web01 --month 2027-01",),
 )
 class ShowVmAvailability(Query, frozen=True, kw_only=True):
     """Only maintenance and failures lower the percentage. A time that the cluster cannot account for is unknown, and
@@ -43,7 +43,7 @@ class ShowVmAvailability(Query, frozen=True, kw_only=True):
     permission="usage.read",
     summary="Show when and why the VMs of a customer did not run in a month",
     response=Availability,
-    examples=("girginosvm customer availability acme --month 2027-01 --format csv",),
+    examples=("girginosvm customer show --availability acme --month 2027-01 --format csv",),
 )
 class ShowCustomerAvailability(Query, frozen=True, kw_only=True):
     """Each VM counts for as long as it was the customer's, also if it has been deleted. Only maintenance and failures

@@ -34,7 +34,7 @@ def _require_room_for_export(tx: Tx, vm: Vm) -> None:
         detail = phrase("the exports of project {project} take more space than its disks", project=vm.project)
     else:
         return
-    hint = phrase("delete one, or wait until it expires; to list them: girginosvm export list")
+    hint = phrase("delete one, or wait until it expires; to list them: girginosvm vm exports list")
     raise ResourceExhausted("quota-exceeded", detail, hint=hint)
 
 

@@ -65,12 +65,15 @@ def require_may_end(db: Database, role: Role, *, include_protected: bool) -> Non
     levels=(4,),
     destructive=True,
     preview_path="/v1/customers/{customer}/end",
-    examples=("girginosvm customer end acme --dry-run", "girginosvm customer end external:7 --no-wait"),
+    examples=(
+        "girginosvm customer delete --with-data acme --dry-run",
+        "girginosvm customer delete --with-data external:7 --no-wait",
+    ),
 )
 class EndCustomer(Command, frozen=True, kw_only=True):
     """Its tenants lose their access, and its usage ends, at once. Its VMs are powered off and deleted with their disks,
-    and so are its retained disks, backups and VPCs. This cannot be undone, but `backup undelete` works as usual. What
-    is protected, or on an unreachable node, is deleted later; the customer stays until then. You can repeat it."""
+    and so are its retained disks, backups and VPCs. This cannot be undone, but `vm backup undelete` works as usual.
+    What is protected, or on an unreachable node, is deleted later; the customer stays until then. You can repeat it."""
 
     customer: CustomerRef
     include_protected: IncludeProtected = False
@@ -136,5 +139,5 @@ def refuse_additions(tx: Tx, command: Command) -> None:
         raise Conflict(
             "customer-ending",
             phrase("customer {name} is being ended: it can get nothing new, and stays suspended", name=name),
-            hint=phrase("girginosvm customer end {name} --dry-run shows what is left", name=name),
+            hint=phrase("girginosvm customer delete --with-data {name} --dry-run shows what is left", name=name),
         )

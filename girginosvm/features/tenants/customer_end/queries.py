@@ -57,7 +57,7 @@ class CustomerEnd(msgspec.Struct, frozen=True, kw_only=True):
     response=CustomerEnd,
 )
 class PreviewCustomerEnd(Query, frozen=True, kw_only=True):
-    """`customer end --dry-run` shows it, also while the customer is being ended."""
+    """`customer delete --with-data --dry-run` shows it, also while the customer is being ended."""
 
     etag_rows = (("customer", "id"), ("project", "customer"))
 

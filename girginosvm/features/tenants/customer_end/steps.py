@@ -93,6 +93,6 @@ def _delete_customer(tx: Tx, customer: str) -> None:
 
 
 def finish(tx: Tx, customer: str) -> None:
-    """End the operation of a customer that is deleted, also if `customer rm` does that."""
+    """End the operation of a customer that is deleted, also if `customer delete` does that."""
     if tx.execute("DELETE FROM customer_end WHERE customer = ?", (customer,)):
         operations.finish(tx, customer, 0)

@@ -126,7 +126,7 @@ def _to_answer(row: _ListedMail) -> CustomerMail:
     response=MailLanguages,
 )
 class ShowMailLanguages(Query, frozen=True, kw_only=True):
-    """A user without a choice has the language of the customer, and a customer that of `portal mail set`."""
+    """A user without a choice has the language of the customer, and a customer that of `portal set --mail`."""
 
     etag_rows = (("mail_language", "customer"),)
 

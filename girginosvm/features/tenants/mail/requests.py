@@ -25,4 +25,4 @@ class SendTestMail(AgentRequest, frozen=True, kw_only=True):
     idempotent: ClassVar[bool] = True  # a repetition sends another test, but logs no second event
 
     to: Annotated[str, field("Address of the recipient.", max_length=254)]
-    language: Annotated[Language | None, field("Default: that of `portal mail set`.")] = None
+    language: Annotated[Language | None, field("Default: that of `portal set --mail`.")] = None

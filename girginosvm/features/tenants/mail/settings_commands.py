@@ -50,7 +50,7 @@ def get_mail_channel(db: Database, channel: str) -> StoredChannel:
     row = find_channel(db, channel)
     if row is None or row.kind != "email":
         detail = phrase("e-mail to customers needs an alert channel of the kind email, whose SMTP server it uses")
-        raise Conflict("mail-channel-needed", detail, hint="girginosvm portal mail set --channel NAME")
+        raise Conflict("mail-channel-needed", detail, hint="girginosvm portal set --mail --channel NAME")
     return row
 
 
@@ -63,7 +63,7 @@ def keep_channel(tx: Tx, command: Command) -> None:
         detail = phrase(
             "e-mail to customers uses channel {name}; choose another one, or switch that e-mail off", name=channel.name
         )
-        raise Conflict("mail-channel-needed", detail, hint="girginosvm portal mail set --channel NAME")
+        raise Conflict("mail-channel-needed", detail, hint="girginosvm portal set --mail --channel NAME")
 
 
 @action(
@@ -74,7 +74,7 @@ def keep_channel(tx: Tx, command: Command) -> None:
     audit="change the settings of e-mail to customers",
     response=MailStatus,
     levels=(4,),
-    examples=("girginosvm portal mail set --channel ops --from cloud@example.net --enabled",),
+    examples=("girginosvm portal set --mail --channel ops --from cloud@example.net --enabled",),
 )
 class ChangeMail(Command, frozen=True, kw_only=True):
     """What is not given stays as it is. Nothing is sent about what has happened while e-mail was off, and switching it
@@ -162,8 +162,8 @@ class RecordTestMail(Command, frozen=True, kw_only=True):
     levels=(4,),
     positionals=("language",),
     examples=(
-        "girginosvm customer language set acme tr",
-        "girginosvm customer language set acme en --user ada@acme.io",
+        "girginosvm customer set acme --language tr",
+        "girginosvm customer set acme --language en --user ada@acme.io",
     ),
 )
 class SetMailLanguage(Command, frozen=True, kw_only=True):

@@ -27,7 +27,9 @@ _Port = Annotated[int, field("", ge=1024, le=LAST_PORT)]
     audit="offer the ports {first_port} to {last_port}",
     response=dict[str, str],
     levels=(4,),
-    examples=("girginosvm offer ports set --first-port 10000 --last-port 15999 --per-vm 20 --address nat.example.net",),
+    examples=(
+        "girginosvm offer create --ports --first-port 10000 --last-port 15999 --per-vm 20 --address nat.example.net",
+    ),
 )
 class SetPortOffer(Command, frozen=True, kw_only=True):
     """It replaces the previous offer, and changes no existing forward. An offer to a customer takes the place of that
@@ -80,7 +82,7 @@ class SetPortOffer(Command, frozen=True, kw_only=True):
     audit="withdraw an offer of ports",
     response=dict[str, str],
     levels=(4,),
-    examples=("girginosvm offer ports rm --customer acme",),
+    examples=("girginosvm offer delete --ports --customer acme",),
 )
 class RemovePortOffer(Command, frozen=True, kw_only=True):
     """Existing forwards stay, and their tenants can still delete them. Without `--customer`, the offers to single
@@ -92,7 +94,7 @@ class RemovePortOffer(Command, frozen=True, kw_only=True):
         row = tx.one("SELECT id, first_port, last_port FROM port_offer WHERE customer = ?", (self.customer,))
         if row is None:
             raise NotFound(
-                "offer-missing", phrase("there is no such offer of ports"), hint="girginosvm offer ports list"
+                "offer-missing", phrase("there is no such offer of ports"), hint="girginosvm offer list --ports"
             )
         tx.execute("DELETE FROM port_offer WHERE customer = ?", (self.customer,))
         ports = f"{row['first_port']}-{row['last_port']}"

@@ -143,9 +143,9 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
     response=dict[str, int],
     levels=(3, 4, 5),
     examples=(
-        "girginosvm offer add --plan small,large --image almalinux-10 --network pub-eu",
-        "girginosvm offer add --destination s3-prod --pool fast --customer acme",
-        "girginosvm offer add --network lan --pool default --project shop,blog",
+        "girginosvm offer create --plan small,large --image almalinux-10 --network pub-eu",
+        "girginosvm offer create --destination s3-prod --pool fast --customer acme",
+        "girginosvm offer create --network lan --pool default --project shop,blog",
     ),
 )
 class AddOffers(_OfferCommand, frozen=True, kw_only=True):
@@ -176,7 +176,7 @@ class AddOffers(_OfferCommand, frozen=True, kw_only=True):
     audit="withdraw offers",
     response=dict[str, int],
     levels=(3, 4, 5),
-    examples=("girginosvm offer rm --image debian-12", "girginosvm offer rm --network lan --project blog"),
+    examples=("girginosvm offer delete --image debian-12", "girginosvm offer delete --network lan --project blog"),
 )
 class RemoveOffers(_OfferCommand, frozen=True, kw_only=True):
     """VMs keep what they have, and keep running. Offers to single customers and projects stay unless you name them."""

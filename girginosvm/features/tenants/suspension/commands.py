@@ -33,11 +33,12 @@ class SuspensionChanged(msgspec.Struct, frozen=True, omit_defaults=True):
     response=SuspensionChanged,
     status=202,
     levels=(3,),
-    examples=('girginosvm vm suspend web01 --why "invoice 1042 is overdue"',),
+    examples=('girginosvm vm billing suspend web01 --why "invoice 1042 is overdue"',),
 )
 class SuspendVm(Command, frozen=True, kw_only=True):
     """This is no pause: the guest is shut down, by force after two minutes. No user, tenant, schedule or failover
-    starts it until `vm unsuspend`. Its disks, addresses and backups stay. Its tenants can read the reason (`--why`)."""
+    starts it until `vm billing suspend --undo`. Its disks, addresses and backups stay. Its tenants can read the reason
+    (`--why`)."""
 
     vm: VmRef
 
@@ -89,7 +90,7 @@ class UnsuspendVm(Command, frozen=True, kw_only=True):
     examples=('girginosvm customer suspend acme --why "invoice 1042 is overdue"',),
 )
 class SuspendCustomer(Command, frozen=True, kw_only=True):
-    """Each of its VMs is suspended as by `vm suspend`, also one that it gets later.
+    """Each of its VMs is suspended as by `vm billing suspend`, also one that it gets later.
     Its tenants can only read, also the reason (`--why`)."""
 
     customer: CustomerRef

@@ -19,7 +19,7 @@ from girginosvm.features.tenants.tenant.responses import InvitedTenant, SignInLi
     summary="Add a user to a customer",
     response=InvitedTenant,
     status=201,
-    examples=("girginosvm customer user add acme --email ada@acme.io --role owner",),
+    examples=("girginosvm customer user create acme --email ada@acme.io --role owner",),
 )
 class AddTenant(AgentRequest, frozen=True, kw_only=True):
     """The user signs in to the tenant portal. Without a password, the answer has a link with which the user chooses

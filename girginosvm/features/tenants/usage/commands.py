@@ -33,7 +33,7 @@ _Bytes = Annotated[int, msgspec.Meta(ge=0, le=2**50)]
     audit="set the traffic of plan {plan}",
     response=traffic.TrafficVolume,
     levels=(3, 4),
-    examples=("girginosvm plan traffic set small --volume 2TiB --throttled-mbit-s 10",),
+    examples=("girginosvm plan set small --traffic-limit 2TiB --throttled-mbit-s 10",),
 )
 class SetTrafficVolume(Command, frozen=True, kw_only=True):
     """It applies to each VM of the plan, also to existing ones. A VM that has exceeded it is slowed down until the

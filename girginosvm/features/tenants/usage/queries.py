@@ -128,7 +128,7 @@ class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from",
     permission="usage.read",
     summary="List what VMs have used in a period",
     response=UsageTotals,
-    examples=("girginosvm usage list --customer acme --since 2027-01-01 --until 2027-02-01 --format csv",),
+    examples=("girginosvm customer usage --customer acme --since 2027-01-01 --until 2027-02-01 --format csv",),
 )
 class ListUsage(_UsageQuery, frozen=True, kw_only=True):
     """Each VM, retained disk, backup and VPC has a row for each customer, project and plan that it had, also if it
@@ -149,7 +149,7 @@ class ListUsage(_UsageQuery, frozen=True, kw_only=True):
     permission="usage.read",
     summary="List the intervals that usage is summed from",
     response=UsageIntervals,
-    examples=("girginosvm usage intervals --customer acme --filter name=web01",),
+    examples=("girginosvm customer usage --intervals --customer acme --filter name=web01",),
 )
 class ListUsageIntervals(_UsageQuery, frozen=True, kw_only=True):
     """A new interval begins when a VM starts or stops, or gets another size, plan, name, owner or host device."""
@@ -171,7 +171,7 @@ def _to_interval(row: dict[str, Any]) -> UsageInterval:
     permission="usage.read",
     summary="Show the network traffic of a VM by day and month",
     response=traffic.VmTraffic,
-    examples=("girginosvm vm traffic web01",),
+    examples=("girginosvm vm show --traffic web01",),
 )
 class ShowTraffic(Query, frozen=True, kw_only=True):
     """Nodes report it every 15 minutes. Traffic inside a VPC does not count. Days and months are those of UTC."""

@@ -91,7 +91,9 @@ def _insert(tx: Tx, vm: Vm, number: int, mac: str, network: Network, address: st
         raise Conflict("network-unavailable", detail)
     if taken := tx.value("SELECT name FROM vm_nic JOIN vm ON vm.id = vm_nic.vm WHERE mac = ?", (mac,)):
         raise Conflict("mac-taken", phrase("VM {taken} already has the MAC address {mac}", taken=taken, mac=mac))
-    reservations.release_device(tx, network.id, mac)  # `ipam sync` may have reserved the address for this very VM
+    reservations.release_device(
+        tx, network.id, mac
+    )  # `net address sync` may have reserved the address for this very VM
     lease = networks.lease(
         tx, network.id, vm=vm.id, nic=number, project=vm.project, address=address, address6=address6, mac=mac
     )

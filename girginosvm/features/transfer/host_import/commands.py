@@ -82,7 +82,7 @@ class NextPasses(SignInFields, Command, frozen=True, kw_only=True):
     status=202,
     levels=(4,),
     positionals=("source",),
-    examples=("girginosvm vm import-host finish proxmox://pve1 --vm web01,db01",),
+    examples=("girginosvm vm import finish --from-host proxmox://pve1 --vm web01,db01",),
 )
 class FinishHostImport(NextPasses, frozen=True, kw_only=True):
     """Sources that still run keep waiting. Credentials are needed only if they have changed, or after a restart."""
@@ -98,7 +98,7 @@ class FinishHostImport(NextPasses, frozen=True, kw_only=True):
     status=202,
     levels=(4,),
     positionals=("source",),
-    examples=("girginosvm vm import-host resume proxmox://pve1 --private-key key.pem",),
+    examples=("girginosvm vm import resume --from-host proxmox://pve1 --private-key key.pem",),
 )
 class ResumeHostImport(NextPasses, frozen=True, kw_only=True):
     """What has arrived is not copied again. New credentials are tried, and then used for all imports from the host."""
@@ -116,7 +116,7 @@ class ResumeHostImport(NextPasses, frozen=True, kw_only=True):
     levels=(4,),
 )
 class ContinueHostImport(Command, frozen=True, kw_only=True):
-    """`vm import-host finish` and `resume` enter the log as this command."""
+    """`vm import finish --from-host` and `resume` enter the log as this command."""
 
     source: HostAddress
     vms: Annotated[tuple[str, ...], field("IDs of the VMs; empty: all.", max_length=MAX_VMS)] = ()

@@ -77,7 +77,7 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
     summary="Show the VMs of a Proxmox, ESXi or libvirt host, and what their import would create",
     response=HostVms,
     positionals=("source",),
-    examples=("girginosvm vm import-host scan proxmox://pve1 --map-network vmbr0=lan",),
+    examples=("girginosvm vm import --scan proxmox://pve1 --map-network vmbr0=lan",),
 )
 class ScanImportHost(HostFields, AgentRequest, frozen=True, kw_only=True):
     """Reads all VMs unless some are named, and reserves nothing. Each is checked alone, so all of them together may
@@ -92,14 +92,14 @@ class ScanImportHost(HostFields, AgentRequest, frozen=True, kw_only=True):
     response=HostVms,
     positionals=("source",),
     examples=(
-        "girginosvm vm import-host start proxmox://pve1 --all --map-network vmbr0=lan --map-pool local-lvm=fast",
-        "girginosvm vm import-host start esxi://esx1 --vm 7,12=shop --network lan",
+        "girginosvm vm import --from-host proxmox://pve1 --all --map-network vmbr0=lan --map-pool local-lvm=fast",
+        "girginosvm vm import --from-host esxi://esx1 --vm 7,12=shop --network lan",
     ),
 )
 class StartHostImport(HostFields, AgentRequest, frozen=True, kw_only=True):
-    """VMs that are off are imported. Running ones are copied; then shut them down, and run `vm import-host finish`.
-    A VM that is refused does not stop the others, and a repetition leaves out those that have an import. Only for
-    administrators."""
+    """VMs that are off are imported. Running ones are copied; then shut them down, and run `vm import finish
+    --from-host`. A VM that is refused does not stop the others, and a repetition leaves out those that have an import.
+    Only for administrators."""
 
     parallel: Annotated[int, field("How many VMs are copied at a time.", ge=1, le=8)] = 2
     bandwidth_mib_s: EachBandwidth = 0

@@ -87,7 +87,7 @@ class ShowExport(Query, frozen=True, kw_only=True):
     cli="export download",
     permission="vm.export",
     summary="Download an export",
-    examples=("girginosvm export download 0192f3a1 --output web-01.ova",),
+    examples=("girginosvm vm exports download 0192f3a1 --output web-01.ova",),
 )
 class DownloadExport(StreamingRequest, frozen=True, kw_only=True):
     """Every node passes it on. Each download is an event. After an error the response is shorter than announced."""

@@ -105,7 +105,7 @@ class ResumeImport(NextPass, frozen=True, kw_only=True):
 )
 class TryImport(Command, frozen=True, kw_only=True):
     """The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is
-    saved for `vm import screenshot`. The next pass undoes all that it has written."""
+    saved for `vm import show --screenshot`. The next pass undoes all that it has written."""
 
     name: ImportRef
     duration_s: Annotated[

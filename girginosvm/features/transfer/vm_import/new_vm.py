@@ -108,7 +108,7 @@ def _insert_nic(tx: Tx, vm: str, number: int, project: str, nic: NewInterface) -
     network = nic.network.id
     if nic.mac:
         macs.check_chosen(tx, nic.mac)  # an earlier interface of this VM may have it
-        reservations.release_device(tx, network, nic.mac)  # `ipam sync` may have seen the source
+        reservations.release_device(tx, network, nic.mac)  # `net address sync` may have seen the source
     address, address6 = (next((text for text in nic.addresses if (":" in text) == v6), "") for v6 in (False, True))
     lease = networks.lease(
         tx, network, vm=vm, nic=number, project=project, address=address, address6=address6, mac=nic.mac

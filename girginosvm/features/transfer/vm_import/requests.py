@@ -53,8 +53,8 @@ class LinkImportFile(AgentRequest, frozen=True, kw_only=True):
     response=Screenshot,
 )
 class ShowImportScreenshot(AgentRequest, frozen=True, kw_only=True):
-    """The command line writes a PNG image to the standard output: `girginosvm vm import screenshot web01 > boot.png`.
-    It is deleted when the import ends."""
+    """The command line writes a PNG image to the standard output: `girginosvm vm import show --screenshot web01 >
+    boot.png`. It is deleted when the import ends."""
 
     name: ImportRef
 

@@ -145,5 +145,5 @@ class StartGate:
 
 @once_per_agent
 def start_gate(context: NodeContext) -> StartGate:
-    """Return the gate that the reconciler of VMs shares with `vm local` and `node start-waiting-vms`."""
+    """Return the gate that the reconciler of VMs shares with `vm list --local` and `node start-waiting-vms`."""
     return StartGate(context)

@@ -41,9 +41,9 @@ def require_equal_copies(tx: Tx, vm: Vm) -> None:
     )
     if equal_copies < 2:
         detail = phrase("the disks of VM {name} can be changed only while two copies are up to date", name=vm.name)
-        hint = f"girginosvm drbd status --filter vm={vm.name}"
+        hint = f"girginosvm ha status --replicas --filter vm={vm.name}"
         if not replicas.other_node(tx, vm.id, vm.node):
-            hint = f"girginosvm ha prepare {vm.name}"
+            hint = f"girginosvm ha protect {vm.name}"
         raise Conflict("replica-not-ready", detail, hint=hint)
 
 

@@ -221,7 +221,7 @@ def _start_replacement(tx: Tx, vm: Vm, number: int, retained: RetainedDisk) -> O
     old = disks.get_disk(tx, vm, number)
     if replicas.uses_replicas(tx, vm.id):
         detail = phrase("a retained disk cannot replace a replicated one")
-        raise Conflict("disk-unsupported", detail, hint=f"girginosvm ha unprepare {vm.name}")
+        raise Conflict("disk-unsupported", detail, hint=f"girginosvm ha unprotect {vm.name}")
     if tasks.has_guest(tx, vm.id) or tasks.kept_power(tx, vm) == "on":
         raise not_off(vm.name)
     if _needs_copy(tx, retained):

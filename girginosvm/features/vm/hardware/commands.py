@@ -164,10 +164,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     ] = None
     boot: Annotated[Literal["disk", "iso"] | None, field("What the firmware tries first.")] = None
     cpu_model: Annotated[
-        processors.QemuName | None, field("Processor: host, default, or a model of `cpu-model list`.", since=2)
+        processors.QemuName | None, field("Processor: host, default, or a model of `node list --cpu-models`.", since=2)
     ] = None
     machine_type: Annotated[
-        processors.QemuName | None, field("Version of the virtual board: latest, or one of `node cpu`.", since=2)
+        processors.QemuName | None, field("Version of the virtual board: latest, or one of `node show --cpu`.", since=2)
     ] = None
     project: Annotated[
         Annotated[str, msgspec.Meta(min_length=1, max_length=63)] | None,
@@ -192,7 +192,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         | None,
         field(
             'VMs that it starts after, instead of the present ones; "": none. It waits until their guest agents '
-            "answer, for 5 minutes at most; `vm start-order set` changes that.",
+            "answer, for 5 minutes at most; `vm set --start-after` changes that.",
             flag="after",
             resource="vm",
             separated=True,

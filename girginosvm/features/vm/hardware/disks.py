@@ -147,7 +147,7 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(2,),
-    examples=("girginosvm vm disk add web01 --size 100",),
+    examples=("girginosvm vm disk create web01 --size 100",),
 )
 class AddDisk(Command, frozen=True, kw_only=True):
     """A running guest gets it at once. A SATA disk, and any after about four new devices, needs `vm reboot`."""
@@ -194,7 +194,7 @@ class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(2,),
-    examples=("girginosvm vm disk resize web01 --size 120",),
+    examples=("girginosvm vm disk set web01 --size 120",),
 )
 class GrowDisk(Command, frozen=True, kw_only=True):
     """A running guest sees the new size at once. cloud-init enlarges the root file system at the next boot."""
@@ -279,7 +279,7 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     levels=(2,),
     destructive=True,
     preview_path="/v1/vms/{vm}",
-    examples=("girginosvm vm disk rm web01 --disk-number 1",),
+    examples=("girginosvm vm disk delete web01 --disk-number 1",),
 )
 class DetachDisk(Command, frozen=True, kw_only=True):
     """Unmount it in the guest first. Its part of each snapshot goes with it. `storage disk list` shows the disks that

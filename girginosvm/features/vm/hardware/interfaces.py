@@ -75,7 +75,7 @@ class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(2, 3),
-    examples=("girginosvm vm nic add web01 --network acme-net",),
+    examples=("girginosvm vm nic create web01 --network acme-net",),
 )
 class AddInterface(Command, frozen=True, kw_only=True):
     """A running guest gets it at once, with the VM's firewall. Configure its address in the guest, or run
@@ -133,7 +133,7 @@ class DetachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(2,),
-    examples=("girginosvm vm nic rm web01 --nic 1",),
+    examples=("girginosvm vm nic delete web01 --nic 1",),
 )
 class RemoveInterface(Command, frozen=True, kw_only=True):
     """Its addresses become free."""

@@ -22,7 +22,7 @@ def get_vm_for_disk_change(tx: Tx, vm: str) -> Vm:
 def require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
     """Below level 3, no disk on LVM can be enlarged."""
     if lvm_names(disk.path)[0]:
-        hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
+        hint = phrase("add another disk: girginosvm vm disk create {name} --size SIZE", name=row.name)
         raise Conflict("disk-unsupported", phrase("a disk on LVM cannot be enlarged"), hint=hint)
 
 

@@ -39,8 +39,8 @@ Nested = Annotated[bool | None, field("Nested virtualization: its guests can run
     levels=(2, 5),
     positionals=("name",),
     examples=(
-        "girginosvm plan add small --vcpu 2 --memory 2GiB --disk 40 --network-mbit-s 200",
-        "girginosvm plan add vds-db --vcpu 8 --memory 64GiB --disk 500",
+        "girginosvm plan create small --vcpu 2 --memory 2GiB --disk 40 --network-mbit-s 200",
+        "girginosvm plan create vds-db --vcpu 8 --memory 64GiB --disk 500",
     ),
 )
 class AddPlan(Command, frozen=True, kw_only=True):

@@ -163,7 +163,7 @@ def get_interface(db: Database, vm: Vm, number: int) -> Interface:
 def missing_address(vm: Vm, address: str) -> NotFound:
     """Return the error for an address that a VM does not have."""
     detail = phrase("VM {name} does not have the address {address}", name=vm.name, address=repr(address))
-    return NotFound("address-unassigned", detail, hint=f"girginosvm vm address list {vm.name}")
+    return NotFound("address-unassigned", detail, hint=f"girginosvm vm show --addresses {vm.name}")
 
 
 def _chosen(value: str) -> str:

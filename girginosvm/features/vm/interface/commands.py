@@ -100,7 +100,7 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
     status=202,
     levels=(3,),
     positionals=("address",),
-    examples=("girginosvm vm address add web01 203.0.113.12", "girginosvm vm address add web01 --ipv6"),
+    examples=("girginosvm vm address create web01 203.0.113.12", "girginosvm vm address create web01 --ipv6"),
 )
 class AddVmAddress(Command, frozen=True, kw_only=True):
     """It comes from the network of the interface. Add it in the guest too, or use `--reset-network`."""
@@ -134,7 +134,7 @@ class AddVmAddress(Command, frozen=True, kw_only=True):
     status=202,
     levels=(3,),
     positionals=("address",),
-    examples=("girginosvm vm address rm web01 203.0.113.12",),
+    examples=("girginosvm vm address delete web01 203.0.113.12",),
 )
 class RemoveVmAddress(Command, frozen=True, kw_only=True):
     """The address stops working and becomes free. Remove it in the guest too, or use `--reset-network`."""

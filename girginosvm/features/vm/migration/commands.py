@@ -40,7 +40,7 @@ Bandwidth = Annotated[
 class MigrateVm(Command, frozen=True, kw_only=True):
     """The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end,
     and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut
-    down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone,
+    down or rebooted; `vm migrate --cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone,
     only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated
     disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and
     those of a replicated VM; former qcow2 files move if the target has room. `vm snapshot list` shows the nodes of
@@ -138,7 +138,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
 )
 class MoveDisk(Command, frozen=True, kw_only=True):
     """The VM stays on its node. If it runs, it pauses for a moment at the end. The old disk is deleted when the VM has
-    the new one. Meanwhile the VM can't be started, shut down or changed; `vm migrate-cancel` ends the move."""
+    the new one. Meanwhile the VM can't be started, shut down or changed; `vm migrate --cancel` ends the move."""
 
     vm: VmRef
     pool: Annotated[
@@ -181,7 +181,7 @@ class MoveDisk(Command, frozen=True, kw_only=True):
 def _require_local_disks(tx: Tx, row: Vm) -> None:
     if replicas.uses_replicas(tx, row.id):
         detail = phrase("cannot move the disks of VM {name}: they are replicated on two nodes", name=row.name)
-        raise Conflict("replica-exists", detail, hint=phrase("girginosvm ha unprepare {name} ends that", name=row.name))
+        raise Conflict("replica-exists", detail, hint=phrase("girginosvm ha unprotect {name} ends that", name=row.name))
 
 
 @action(
@@ -206,7 +206,7 @@ class CancelMigration(Command, frozen=True, kw_only=True):
         if has_first_copy_running(tx, self.vm):  # or the cluster would begin the copy again
             wishes.forget_wish(tx, self.vm)
         elif replicas.uses_replicas(tx, self.vm) and not activity.is_busy(tx, self.vm, activity.CHANGE_OF_NODE):
-            wishes.set_wish(tx, self.vm, is_on=True)  # `ha unprepare` is cancelled
+            wishes.set_wish(tx, self.vm, is_on=True)  # `ha unprotect` is cancelled
         for other in book_for(tx, (self.vm,)).companions(self.vm):
             tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ? AND source <> target", (other,))
         tx.event("vm.migration-cancelled", "vm", self.vm, event_text("vm.migration-cancelled", name=row.name))

@@ -114,11 +114,11 @@ class _Reason(msgspec.Struct, frozen=True, kw_only=True):
     permission="node.read",
     summary="Show which VMs are still on a node, and why",
     response=Evacuation,
-    examples=("girginosvm node evacuation h2", "girginosvm node evacuation h2 --dry-run"),
+    examples=("girginosvm node maintenance status h2", "girginosvm node maintenance status h2 --dry-run"),
 )
 class ShowEvacuation(Query, frozen=True, kw_only=True):
-    """For a node in maintenance, or one that is prepared for shutdown. `node downtime` says whether its host may be
-    switched off. VMs that have moved away are listed until they are back."""
+    """For a node in maintenance, or one that is prepared for shutdown. `node maintenance status --downtime` says
+    whether its host may be switched off. VMs that have moved away are listed until they are back."""
 
     node: Annotated[NameOrId, field("Node.", resource="node")]
     preview: Annotated[
@@ -218,7 +218,8 @@ def _vm_elsewhere(planner: _Planner, row: _ListedVm, node: str, *, returns: bool
 
 
 def is_return_refused(reader: Reader, vm: str, node: str) -> bool:
-    """Return whether `node evacuation` shows an error for a VM that should return to ``node``, and not only a wait."""
+    """Return whether `node maintenance status` shows an error for a VM that should return to ``node``, and not
+    only a wait."""
     rows = reader.load(_ListedVm, _VMS.format(condition="vm.id = ?"), (vm,))
     return any(_vm_elsewhere(_Planner(reader), row, node, returns=True).code for row in rows)
 

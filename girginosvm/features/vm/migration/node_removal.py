@@ -15,7 +15,7 @@ from girginosvm.state.tx import Tx
 
 
 def end_migrations_of(tx: Tx, node: str) -> None:
-    """Fail the migrations from and to a node, and cancel each `ha prepare` that makes a copy on it.
+    """Fail the migrations from and to a node, and cancel each `ha protect` that makes a copy on it.
 
     The latter is left to the VM's own node to end: only that knows whether QEMU has switched to the new disks.
     """

@@ -73,7 +73,7 @@ async def propose_until_known(
 
 async def end_migration(context: NodeContext, row: Migration, problem: Problem) -> None:
     """Record in the log that a migration has failed with ``problem``, so that the VM stays where it is."""
-    if problem.code == CANCELLED.code and row.source == row.target:  # `ha prepare`, or a move to another pool
+    if problem.code == CANCELLED.code and row.source == row.target:  # `ha protect`, or a move to another pool
         problem = _COPY_CANCELLED
     context.log.warning("migration.ended", vm=row.vm, code=problem.code, detail=problem.detail)
     report = EndMigration(

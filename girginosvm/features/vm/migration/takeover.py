@@ -89,7 +89,7 @@ def _end_return(tx: Tx, vm: str, node: str) -> None:
 
 @since(level=3)
 def _leave_copies(tx: Tx, row: Vm) -> None:
-    """Let the old node delete the volumes that `ha unprepare` was filling. No guest has written to them."""
+    """Let the old node delete the volumes that `ha unprotect` was filling. No guest has written to them."""
     migration = tx.load_one(
         Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (row.id,)
     )

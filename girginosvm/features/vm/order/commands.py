@@ -61,7 +61,7 @@ class OrderChanged(msgspec.Struct, frozen=True):
     response=OrderChanged,
     status=202,
     levels=(4,),
-    examples=("girginosvm vm order set web01 --extra-addresses 2 --extra-disk 50GiB --extra-traffic 1TiB",),
+    examples=("girginosvm vm set --order web01 --extra-addresses 2 --extra-disk 50GiB --extra-traffic 1TiB",),
 )
 class SetOrder(Command, frozen=True, kw_only=True):
     """Each number replaces the one before, so the request can be repeated; what you leave out stays. The VM gets its
@@ -89,7 +89,7 @@ class SetOrder(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if not self._given() and self.location is None and not self.grow_disk:
-            hint = phrase("girginosvm vm order set --help lists the settings")
+            hint = phrase("girginosvm vm set --order --help lists the settings")
             raise Invalid("body-invalid", phrase("nothing to change"), hint=hint)
 
     def apply(self, tx: Tx) -> OrderChanged:

@@ -27,7 +27,7 @@ from girginosvm.state.tx import Tx
     audit="set the contents of plan {plan}",
     response=PlanContents,
     levels=(4,),
-    examples=("girginosvm plan contents set small --snapshots 2 --backups 5 --location istanbul,ankara",),
+    examples=("girginosvm plan set small --snapshots 2 --backups 5 --location istanbul,ankara",),
 )
 class SetPlanContents(Command, frozen=True, kw_only=True):
     """What you leave out stays. The numbers of snapshots and backups apply to its VMs at once; nothing is deleted and
@@ -67,7 +67,7 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if not self._changes():
-            hint = phrase("girginosvm plan contents set --help lists the settings")
+            hint = phrase("girginosvm plan set --help lists the settings")
             raise Invalid("body-invalid", phrase("nothing to change"), hint=hint)
 
     def apply(self, tx: Tx) -> PlanContents:
@@ -75,7 +75,7 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
         for location in normal_tags(self.locations or ()):
             if location not in before.locations and not nodes_with(tx, (location,)):
                 detail = phrase("no node has the tag {tag}", tag=location)
-                hint = f"girginosvm node tags NODE --tag {location}"
+                hint = f"girginosvm node set NODE --tag {location}"
                 raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/locations", detail),))
         contents = msgspec.structs.replace(before, **self._changes())
         for mapping in contents.devices:

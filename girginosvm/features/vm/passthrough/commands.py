@@ -50,7 +50,7 @@ def _record(tx: Tx, kind: str, vm: Vm, mapping: str) -> None:
     status=201,
     levels=(4,),
     positionals=("mapping",),
-    examples=("girginosvm vm device add render01 gpu",),
+    examples=("girginosvm vm device create render01 gpu",),
 )
 class AddVmDevice(Command, frozen=True, kw_only=True):
     """The VM has to be off, and from now on moves only while it is off. A free device of the mapping is booked on its
@@ -77,7 +77,7 @@ class AddVmDevice(Command, frozen=True, kw_only=True):
     audit="remove device {device} from VM {vm}",
     response=VmDeviceChanged,
     levels=(4,),
-    examples=("girginosvm vm device rm render01 gpu",),
+    examples=("girginosvm vm device delete render01 gpu",),
 )
 class RemoveVmDevice(Command, frozen=True, kw_only=True):
     """The VM has to be off, unless its node is unreachable: it can then fail over, or be recovered, to a node that has
@@ -94,7 +94,7 @@ class RemoveVmDevice(Command, frozen=True, kw_only=True):
         device = ({each.mapping: each for each in devices} | {str(each.n): each for each in devices}).get(text)
         if device is None:
             detail = phrase("VM {name} has no host device {device}", name=row.name, device=self.device)
-            raise NotFound("host-device-missing", detail, hint=f"girginosvm vm device list {row.name}")
+            raise NotFound("host-device-missing", detail, hint=f"girginosvm vm show --devices {row.name}")
         is_unreachable = bool(nodes.unreachable_name(tx, row.node))
         if is_unreachable:
             require_not_migrating(tx, row)

@@ -36,7 +36,9 @@ MANIFEST: Final = Feature(
         Holding("host_device", node=Delete()),
         Holding(
             "device_mapping",
-            network=Block(phrase("these device mappings use it"), "girginosvm device mapping list", named_by="name"),
+            network=Block(
+                phrase("these device mappings use it"), "girginosvm node device mapping list", named_by="name"
+            ),
         ),
         Holding(
             "vm_device",

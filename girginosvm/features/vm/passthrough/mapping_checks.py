@@ -23,7 +23,9 @@ _PLANS: Final = "SELECT plan FROM plan_content WHERE ? IN (SELECT value FROM jso
 
 
 def _invalid(pointer: str, detail: Message) -> Invalid:
-    return Invalid("body-invalid", detail, hint="girginosvm device list", errors=(field_error(pointer, detail),))
+    return Invalid(
+        "body-invalid", detail, hint="girginosvm node list --devices", errors=(field_error(pointer, detail),)
+    )
 
 
 def find_place(db: Database, text: str, hardware_id: str) -> str:
@@ -77,21 +79,21 @@ def all_unusable(db: Database, name: str) -> Conflict:
         node=first["name"],
         reason=msgspec.json.decode(first["reason"], type=Message),
     )
-    return Conflict("host-device-unusable", detail, hint="girginosvm device list")
+    return Conflict("host-device-unusable", detail, hint="girginosvm node list --devices")
 
 
 def require_bookings_inside(db: Database, name: str) -> None:
     """Raise Conflict if a device that is booked under a mapping does not belong to it."""
     if names := db.column(_LEFT_OUT_VMS, (name,)):
         detail = phrase("that leaves out devices that are booked for these VMs: {names}", names=", ".join(names))
-        raise Conflict("device-mapping-in-use", detail, hint=f"girginosvm vm device list {names[0]}")
+        raise Conflict("device-mapping-in-use", detail, hint=f"girginosvm vm show --devices {names[0]}")
 
 
 def require_unused(db: Database, name: str) -> None:
     """Raise Conflict if a VM or a plan needs a mapping."""
     if vms := db.column(_VMS, (name,)):
         detail = phrase("these VMs have a device {mapping}: {names}", mapping=name, names=", ".join(vms))
-        raise Conflict("device-mapping-in-use", detail, hint=f"girginosvm vm device rm {vms[0]} {name}")
+        raise Conflict("device-mapping-in-use", detail, hint=f"girginosvm vm device delete {vms[0]} {name}")
     if plans := db.column(_PLANS, (name,)):
         detail = phrase("these plans include a device {mapping}: {names}", mapping=name, names=", ".join(plans))
-        raise Conflict("device-mapping-in-use", detail, hint=f'girginosvm plan contents set {plans[0]} --device ""')
+        raise Conflict("device-mapping-in-use", detail, hint=f'girginosvm plan set {plans[0]} --device ""')

@@ -46,8 +46,9 @@ def store_places(tx: Tx, name: str, places: Iterable[str]) -> None:
     levels=(4,),
     positionals=("name",),
     examples=(
-        "girginosvm device mapping create gpu --product-id 10de:2235",
-        "girginosvm device mapping create fast --product-id 8086:10ca --network vlan20 --host-device h1/0000:01:00.0",
+        "girginosvm node device mapping create gpu --product-id 10de:2235",
+        "girginosvm node device mapping create fast --product-id 8086:10ca --network vlan20 --host-device "
+        "h1/0000:01:00.0",
     ),
 )
 class CreateDeviceMapping(Command, frozen=True, kw_only=True):
@@ -86,7 +87,7 @@ class CreateDeviceMapping(Command, frozen=True, kw_only=True):
     audit="change device mapping {mapping}",
     response=DeviceMapping,
     levels=(4,),
-    examples=("girginosvm device mapping set gpu --host-device h1,h2/0000:41:00.0",),
+    examples=("girginosvm node device mapping set gpu --host-device h1,h2/0000:41:00.0",),
 )
 class ChangeDeviceMapping(Command, frozen=True, kw_only=True):
     """A device that is booked for a VM cannot be left out. For another ID or network, create another mapping."""
@@ -98,7 +99,7 @@ class ChangeDeviceMapping(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if self.only is None:
-            raise Invalid("body-invalid", phrase("nothing to change"), hint="girginosvm device mapping set --help")
+            raise Invalid("body-invalid", phrase("nothing to change"), hint="girginosvm node device mapping set --help")
 
     def apply(self, tx: Tx) -> DeviceMapping:
         before = get_mapping(tx, self.mapping)

@@ -88,4 +88,4 @@ def _require_usable(wanted: WantedDevice, found: ScannedDevice | None, node: str
         )
     else:
         return found
-    raise HostError("host-device-unusable", detail, hint=f"girginosvm device list --node {node}")
+    raise HostError("host-device-unusable", detail, hint=f"girginosvm node list --devices --node {node}")

@@ -140,7 +140,7 @@ def _describe_device(row: Row) -> ListedHostDevice:
     permission="node.read",
     summary="List the PCI and USB devices of the nodes",
     response=HostDevices,
-    examples=("girginosvm device list --node h1", "girginosvm device list --filter state=free"),
+    examples=("girginosvm node list --devices --node h1", "girginosvm node list --devices --filter state=free"),
 )
 class ListHostDevices(ListQuery, frozen=True, kw_only=True):
     """Each with its IOMMU group, its VM, or the reason why no VM can have it. Nodes look once a minute. For the
@@ -168,7 +168,7 @@ class ListHostDevices(ListQuery, frozen=True, kw_only=True):
     response=DeviceMappings,
 )
 class ListDeviceMappings(ListQuery, frozen=True, kw_only=True):
-    """`device list --filter mappings=NAME` shows the devices of one."""
+    """`node list --devices --filter mappings=NAME` shows the devices of one."""
 
     def fetch(self, reader: Reader) -> DeviceMappings:
         columns = {name: name for name in ("name", "hardware_id")}

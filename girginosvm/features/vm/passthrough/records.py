@@ -57,7 +57,7 @@ def get_mapping(db: Database, name: str) -> StoredMapping:
     """Return the mapping with this name. Raises NotFound ``device-mapping-missing``."""
     if (mapping := find_mapping(db, name)) is None:
         detail = phrase("there is no device mapping {name}", name=name)
-        raise NotFound("device-mapping-missing", detail, hint="girginosvm device mapping list")
+        raise NotFound("device-mapping-missing", detail, hint="girginosvm node device mapping list")
     return mapping
 
 

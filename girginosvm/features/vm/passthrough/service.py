@@ -70,7 +70,7 @@ def require_booked(tx: Tx, vm: str) -> None:
     for node in bookings.nodes_of(tx, vm):
         if reason := missing_device(tx, vm, node):
             detail = phrase("node {node} {reason}", node=nodes.node_name(tx, node), reason=reason.message)
-            raise ResourceExhausted("host-device-short", detail, hint="girginosvm device list")
+            raise ResourceExhausted("host-device-short", detail, hint="girginosvm node list --devices")
         bookings.book(tx, vm, node)
 
 

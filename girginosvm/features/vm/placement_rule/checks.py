@@ -93,7 +93,7 @@ def _require_failovers(tx: Tx, book: RuleBook, rule: Rule) -> None:
                 node=node_name(tx, member.standby),
             )
             hint = phrase(
-                "make the rule soft, or choose another standby node first: girginosvm ha prepare {name} --node NODE",
+                "make the rule soft, or choose another standby node first: girginosvm ha protect {name} --node NODE",
                 name=member.name,
             )
             raise SafetyCheckFailed("rule-ends-failover", detail, hint=hint)
@@ -101,4 +101,4 @@ def _require_failovers(tx: Tx, book: RuleBook, rule: Rule) -> None:
 
 def _impossible(rule: Rule, reason: Message) -> Conflict:
     detail = phrase("the rule {rule} cannot hold: {reason}", rule=rule.name, reason=reason)
-    return Conflict("rule-impossible", detail, hint="girginosvm placement rule list")
+    return Conflict("rule-impossible", detail, hint="girginosvm vm placement rule list")

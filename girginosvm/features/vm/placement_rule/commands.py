@@ -150,15 +150,15 @@ class _RuleFields(Command, frozen=True, kw_only=True):
     levels=(4, 5),
     positionals=("name",),
     examples=(
-        "girginosvm placement rule create shop --vm web01,db01 --together",
-        "girginosvm placement rule create dns --tag dns --apart",
-        "girginosvm placement rule create fast --project shop --on tag:nvme --soft",
+        "girginosvm vm placement rule create shop --vm web01,db01 --together",
+        "girginosvm vm placement rule create dns --tag dns --apart",
+        "girginosvm vm placement rule create fast --project shop --on tag:nvme --soft",
     ),
 )
 class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
     """The rule selects the VMs of --vm, and those that meet all of --tag, --project and --plan; with `--match any`,
     one of them is enough. Future VMs count too. The rule moves no VM:
-    `balance plan` lists the moves that repair a broken rule."""
+    `cluster balance status --plan` lists the moves that repair a broken rule."""
 
     name: Annotated[Name, field("Name of the rule.")]
 
@@ -183,7 +183,7 @@ class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
     audit="change placement rule {rule}",
     response=PlacementRule,
     levels=(4, 5),
-    examples=("girginosvm placement rule set shop --soft", "girginosvm placement rule set dns --no-enabled"),
+    examples=("girginosvm vm placement rule set shop --soft", "girginosvm vm placement rule set dns --no-enabled"),
 )
 class ChangePlacementRule(_RuleFields, frozen=True, kw_only=True):
     """What is left out stays as it is. A list replaces the old one, and "" empties it."""

@@ -152,7 +152,7 @@ def _describe_group(db: Database, project: str, group: str) -> PlacementRule:
     permission="placementrule.read",
     summary="List the placement rules, and whether they hold",
     response=PlacementRules,
-    examples=("girginosvm placement rule list", "girginosvm placement rule list --vm web01"),
+    examples=("girginosvm vm placement rule list", "girginosvm vm placement rule list --vm web01"),
 )
 class ListPlacementRules(ListQuery, frozen=True, kw_only=True):
     """Anti-affinity groups are listed as rules with the name PROJECT/GROUP."""

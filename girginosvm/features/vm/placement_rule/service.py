@@ -54,7 +54,7 @@ def with_rules_for_new(
     if except_for:
         book = book_with(db, [rule for rule in book.rules if rule.name not in except_for], vm.id)
     if purpose == "move" and (reason := too_many_together(book, vm.id) or opposed_for(book, vm.id)):
-        raise Conflict("rule-impossible", reason, hint="girginosvm placement rule list")
+        raise Conflict("rule-impossible", reason, hint="girginosvm vm placement rule list")
     return _with_objections(request, book.objections(vm.id, purpose))
 
 

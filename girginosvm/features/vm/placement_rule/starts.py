@@ -55,7 +55,8 @@ def check_start(tx: Tx, vm: Vm) -> Message | None:
             "the hard placement rule {rule} does not allow VM {name} to run on its node", rule=rule.name, name=vm.name
         )
         hint = phrase(
-            "move it: girginosvm vm migrate {name}; or make the rule soft: girginosvm placement rule set {rule} --soft",
+            "move it: girginosvm vm migrate {name}; or make the rule soft: "
+            "girginosvm vm placement rule set {rule} --soft",
             name=vm.name,
             rule=rule.name,
         )

@@ -60,7 +60,7 @@ class ShowUserData(AgentRequest, frozen=True, kw_only=True):
     audit="set the user-data of VM {vm}",
     response=dict[str, str],
     levels=(2,),
-    examples=("girginosvm vm cloud-init set web01 --file user-data.yaml",),
+    examples=("girginosvm vm set web01 --user-data user-data.yaml",),
 )
 class SetUserData(Command, frozen=True, kw_only=True):
     """It is checked now. The guest does not change before `vm rebuild`."""

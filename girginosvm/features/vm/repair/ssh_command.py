@@ -55,7 +55,7 @@ class SshCommand(msgspec.Struct, frozen=True, kw_only=True):
     permission="vm.read",
     summary="Show the ssh command that leads into a VM",
     response=SshCommand,
-    examples=("girginosvm vm ssh-command web01",),
+    examples=("girginosvm vm show --ssh web01",),
 )
 class ShowSshCommand(AgentRequest, frozen=True, kw_only=True):
     """It follows from the login name of the image, the keys and the user-data, the networks, forwarded ports and the
@@ -135,7 +135,7 @@ def with_operator_notes(reader: Reader, vm: Vm, found: SshCommand) -> SshCommand
         notes.append(f"set it with image set {shlex.quote(image.name)} --login USER")
     if vm.node in nodes.unreachable_nodes(reader):
         node = nodes.node_name(reader, vm.node)
-        notes.insert(0, f"its node {node} is unreachable, so the VM may not answer (see girginosvm incident)")
+        notes.insert(0, f"its node {node} is unreachable, so the VM may not answer (see girginosvm status --incident)")
     return msgspec.structs.replace(found, note="; ".join(filter(None, notes)))
 
 

@@ -54,9 +54,9 @@ def _record_author(tx: Tx, schedule: str) -> None:
     status=201,
     levels=(2, 3),
     examples=(
-        'girginosvm schedule add web01 --action stop --cron "0 22 * * *"',
-        'girginosvm schedule add web01 --action snapshot --cron "30 3 * * *" --keep-last 7',
-        'girginosvm schedule add web01 --action drill --depth boot --cron "0 4 * * sun"',
+        'girginosvm vm schedule create web01 --action stop --cron "0 22 * * *"',
+        'girginosvm vm schedule create web01 --action snapshot --cron "30 3 * * *" --keep-last 7',
+        'girginosvm vm schedule create web01 --action drill --depth boot --cron "0 4 * * sun"',
     ),
 )
 class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"}):
@@ -76,7 +76,7 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
             le=MAX_SNAPSHOTS - 1,
         ),
     ] = 0
-    depth: Annotated[Depth | None, field("What a drill does, as in `ha test`; default: check.", since=2)] = None
+    depth: Annotated[Depth | None, field("What a drill does, as in `ha drill --run`; default: check.", since=2)] = None
 
     def needs_version(self) -> int:
         return 2 if self.what == "drill" else 1
@@ -137,7 +137,7 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
     """Its snapshots stay."""
 
     schedule: Annotated[
-        str, field("ID of the schedule, as `schedule list` has it.", resource="schedule", max_length=63)
+        str, field("ID of the schedule, as `vm schedule list` has it.", resource="schedule", max_length=63)
     ]
 
     def apply(self, tx: Tx) -> dict[str, str]:

@@ -118,7 +118,7 @@ def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
     response=Schedules,
 )
 class ListSchedules(Query, frozen=True, kw_only=True):
-    """Each with its next run, and the result of its last one. `schedule list --all` lists those of all VMs."""
+    """Each with its next run, and the result of its last one. `vm schedule list --all` lists those of all VMs."""
 
     etag_rows = (("schedule", "vm"),)
     vm: VmRef
@@ -133,7 +133,7 @@ class ListSchedules(Query, frozen=True, kw_only=True):
     permission="schedule.read",
     summary="List the schedules of all VMs, and the VMs that have none",
     response=SchedulesOfVms,
-    examples=("girginosvm schedule list --all --without snapshot",),
+    examples=("girginosvm vm schedule list --all --without snapshot",),
 )
 class ListAllSchedules(ListQuery, frozen=True, kw_only=True):
     """A VM without a schedule has a row without an action. The rows are sorted by the name of the VM, unless you choose

@@ -130,7 +130,7 @@ def _require_primary(tx: Tx, vm: Vm) -> None:
     """Raise Conflict unless a VM's node may write to its replicated disks. A revert would wait for that without end."""
     if not tx.one("SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary", (vm.id, vm.node)):
         detail = phrase("cannot revert VM {name} now: its node may not write to the replicated disks", name=vm.name)
-        raise Conflict("replica-not-ready", detail, hint=f"girginosvm drbd status --filter vm={vm.name}")
+        raise Conflict("replica-not-ready", detail, hint=f"girginosvm ha status --replicas --filter vm={vm.name}")
 
 
 def _record(tx: Tx, kind: str, vm: Vm, snapshot: str) -> None:
@@ -404,7 +404,7 @@ class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
     status=202,
     levels=(2,),
     destructive=True,
-    examples=("girginosvm vm snapshot rm web01 --name pre-upgrade",),
+    examples=("girginosvm vm snapshot delete web01 --name pre-upgrade",),
 )
 class DeleteSnapshot(Command, frozen=True, kw_only=True):
     """The VM keeps running, with its present data."""

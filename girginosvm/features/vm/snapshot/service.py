@@ -52,7 +52,7 @@ def get_snapshot(db: Reader | Tx, vm: str, name: str) -> StoredSnapshot:
 def require_no_snapshots(db: Reader | Tx, vm: Vm, what: Message | str) -> None:
     """Raise Conflict ``vm-has-snapshots`` if a VM has any. ``what`` completes "the VM cannot ..." in the error."""
     if snapshots_of(db, vm.id):
-        hint = phrase("delete each of them first: girginosvm vm snapshot rm {vm} --name NAME", vm=vm.name)
+        hint = phrase("delete each of them first: girginosvm vm snapshot delete {vm} --name NAME", vm=vm.name)
         raise Conflict(
             "vm-has-snapshots", phrase("VM {vm} cannot {what} while it has snapshots", vm=vm.name, what=what), hint=hint
         )

@@ -96,7 +96,9 @@ def require_on_node(db: Reader | Tx, vm: Vm, snapshot: StoredSnapshot, *, with_m
         raise Conflict("snapshot-elsewhere", detail, hint=phrase("--no-memory reverts the disks, and boots from them"))
     if not others:
         detail = phrase("no node of the cluster has all disks of snapshot {snapshot}", snapshot=snapshot.name)
-        raise Conflict("snapshot-elsewhere", detail, hint=f"girginosvm vm snapshot rm {vm.name} --name {snapshot.name}")
+        raise Conflict(
+            "snapshot-elsewhere", detail, hint=f"girginosvm vm snapshot delete {vm.name} --name {snapshot.name}"
+        )
     node = nodes.node_name(db, others[0])
     detail = phrase("snapshot {snapshot} is on node {node}; move the VM there first", snapshot=snapshot.name, node=node)
     raise Conflict("snapshot-elsewhere", detail, hint=f"girginosvm vm migrate {vm.name} --node {node}")

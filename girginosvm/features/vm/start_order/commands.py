@@ -41,9 +41,9 @@ class StartOrderSet(msgspec.Struct, frozen=True, kw_only=True):
     response=StartOrderSet,
     levels=(4,),
     examples=(
-        "girginosvm vm start-order set web01 db01",
-        "girginosvm vm start-order set web01 db01 --ready tcp:5432 --max-wait 600",
-        "girginosvm vm start-order set web01 router --ready running --delay 30",
+        "girginosvm vm set web01 --start-after db01",
+        "girginosvm vm set web01 --start-after db01 --ready tcp:5432 --max-wait 600",
+        "girginosvm vm set web01 --start-after router --ready running --delay 30",
     ),
 )
 class SetStartOrder(Command, frozen=True, kw_only=True):
@@ -107,7 +107,7 @@ class RemoveStartOrder(Command, frozen=True, kw_only=True):
             if text in (link.awaited, link.awaited_name)
             or ((other := find_vm(tx, link.awaited)) and text == f"{other.project}/{other.name}".lower())
         ]
-        hint = f"girginosvm vm start-order list {self.vm}"
+        hint = f"girginosvm vm list --start-order {self.vm}"
         if not links:
             detail = phrase("VM {name} does not start after a VM {other}", name=name, other=self.after)
             raise NotFound("start-order-missing", detail, hint=hint)

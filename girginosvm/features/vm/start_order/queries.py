@@ -54,7 +54,7 @@ class StartOrder(msgspec.Struct, frozen=True):
     summary="List which VMs start after which",
     response=StartOrder,
     positionals=("vm",),
-    examples=("girginosvm vm start-order list", "girginosvm vm start-order list db01"),
+    examples=("girginosvm vm list --start-order", "girginosvm vm list --start-order db01"),
 )
 class ListStartOrder(ListQuery, frozen=True, kw_only=True):
     """With a VM, the list has the VMs that it starts after, and those that start after it."""

@@ -100,7 +100,7 @@ def _store(tx: Tx, link: Link) -> None:
         known = (link.vm, link.awaited) if tx.actor.is_confined else cycle  # others may be in other projects
         names = " → ".join(name_of(tx, vm) if vm in known else "…" for vm in cycle)
         detail = phrase("these VMs would wait for each other: {cycle}", cycle=names)
-        raise Conflict("start-order-cycle", detail, hint="girginosvm vm start-order list")
+        raise Conflict("start-order-cycle", detail, hint="girginosvm vm list --start-order")
     if _has_two_owners(tx, link):
         detail = phrase(
             "VM {name} cannot start after VM {other}: they do not belong to the same customer",
@@ -113,7 +113,7 @@ def _store(tx: Tx, link: Link) -> None:
         raise Conflict("start-order-refused", detail)
     if chain_length(tx, link.vm, "vm") + 2 + chain_length(tx, link.awaited, "awaited") > MAX_CHAIN:
         detail = phrase("a start order can have at most {count} VMs in a row", count=MAX_CHAIN)
-        raise Conflict("start-order-refused", detail, hint="girginosvm vm start-order list")
+        raise Conflict("start-order-refused", detail, hint="girginosvm vm list --start-order")
     tx.execute("DELETE FROM start_order WHERE vm = ? AND awaited = ?", (link.vm, link.awaited))
     tx.insert("start_order", **msgspec.structs.asdict(link))
 

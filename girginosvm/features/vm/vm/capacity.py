@@ -115,5 +115,5 @@ def outside_fence(vm: Vm, pool: str) -> Conflict:
     return Conflict(
         "disk-unsupported",
         phrase("VM {name} is prepared for a failover, which would not cover a disk in {pool}", name=vm.name, pool=pool),
-        hint=phrase("girginosvm ha unprepare {name} ends that", name=vm.name),
+        hint=phrase("girginosvm ha unprotect {name} ends that", name=vm.name),
     )

@@ -72,7 +72,10 @@ class CreateVm(NewVmFields, frozen=True, kw_only=True):
     saved_keys: Annotated[  # the preflight check moves them to ``ssh_keys``
         tuple[Annotated[str, field("", min_length=1, max_length=63)], ...],
         field(
-            "Your saved SSH keys, by name or ID; see `ssh-key list`.", max_length=MAX_KEYS, flag="saved-key", since=4
+            "Your saved SSH keys, by name or ID; see `user ssh-key list`.",
+            max_length=MAX_KEYS,
+            flag="saved-key",
+            since=4,
         ),
     ] = ()
 
@@ -223,7 +226,7 @@ class DestroyVm(Command, frozen=True, kw_only=True):
                     hint=phrase(
                         "use --force to delete it when {node} is back; to run it on another node: girginosvm vm "
                         "recover {name}; if that host is lost for good, remove the node "
-                        "with its VMs: girginosvm membership remove {node} --lost",
+                        "with its VMs: girginosvm cluster remove {node} --lost",
                         node=node,
                         name=row.name,
                     ),

@@ -163,7 +163,7 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     cpu_model: Annotated[
         str,
         field(
-            "Processor of the guest: host, or a model of `cpu-model list`; empty: the cluster's default.",
+            "Processor of the guest: host, or a model of `node list --cpu-models`; empty: the cluster's default.",
             max_length=63,
             since=3,
             form={"group": "size"},

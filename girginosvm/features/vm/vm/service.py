@@ -59,7 +59,7 @@ def require_not_migrating(tx: Tx, row: Vm) -> None:
         raise Conflict(
             "vm-migrating",
             phrase("VM {name} or its disks are being moved", name=row.name),
-            hint=phrase("wait until that is done, or cancel: girginosvm vm migrate-cancel {name}", name=row.name),
+            hint=phrase("wait until that is done, or cancel: girginosvm vm migrate --cancel {name}", name=row.name),
         )
 
 

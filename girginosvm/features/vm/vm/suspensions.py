@@ -49,7 +49,7 @@ def require_not_suspended(db: Database, vm: Vm) -> None:
     """Raise Conflict ``vm-suspended`` if a VM must not be started."""
     if suspension := find_suspension(db, vm.id):
         if suspension.is_own:
-            hint = phrase("end that first: girginosvm vm unsuspend {name}", name=vm.name)
+            hint = phrase("end that first: girginosvm vm billing suspend --undo {name}", name=vm.name)
         else:
-            hint = phrase("its customer is suspended; end that first: girginosvm customer unsuspend CUSTOMER")
+            hint = phrase("its customer is suspended; end that first: girginosvm customer suspend --undo CUSTOMER")
         raise Conflict("vm-suspended", phrase("cannot start VM {name}: it is suspended", name=vm.name), hint=hint)

@@ -84,7 +84,7 @@ def test_each_cause_is_shown_once_with_its_vms_and_critical_ones_first(host):
     assert host.causes() == (2, [("split-brain", 3, ["other", "web"]), ("vm-crashed", 1, ["web"])])
     assert host.causes("--since", "2m") == (2, [("split-brain", 3, ["other", "web"])])
     code, output = host.run()
-    assert (code, output.count("girginosvm drbd status"), "3 entries" in output) == (2, 1, True)
+    assert (code, output.count("girginosvm ha status --replicas"), "3 entries" in output) == (2, 1, True)
 
 
 def test_events_are_read_back_to_the_time(host, engine, monkeypatch):

@@ -8,7 +8,11 @@ import pytest
 def test_list_warns_if_it_is_outdated(agent, run_cli, form, outdated):
     agent.on("GET", "/v1/alerts?limit=500", (200, {"items": [], "next": "", "outdated": outdated}))
     result = run_cli(f"alert list -f {form}")
-    assert (result.code, "no leader" in result.stderr, "girginosvm quorum" in result.stderr) == (0, outdated, outdated)
+    assert (result.code, "no leader" in result.stderr, "girginosvm status --quorum" in result.stderr) == (
+        0,
+        outdated,
+        outdated,
+    )
     assert "outdated" not in result.stdout
 
 

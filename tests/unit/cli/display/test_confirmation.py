@@ -47,7 +47,7 @@ def test_confirmation_shows_preview_before_question(
     shown, _, question = result.stderr.partition("Remove another node")
     assert "2 of 3 voting nodes remain" in shown
     assert shown.endswith("\n\n")
-    assert "girginosvm membership remove n3 --lost. Continue? [y/N] " in question
+    assert "girginosvm cluster remove n3 --lost. Continue? [y/N] " in question
     assert [request.method for request in agent.requests] == ["GET"]
 
 
@@ -100,7 +100,7 @@ def test_refusal_names_unreachable_node(
     monkeypatch.setattr(sys, "stdin", Terminal("y\n"))
     result = run_cli("vm delete web01", terminal=True)
     assert "its node n1 is unreachable, last known state: running (vm-running)" in " ".join(result.stderr.split())
-    assert "girginosvm membership remove n1 --lost" in result.stderr
+    assert "girginosvm cluster remove n1 --lost" in result.stderr
     assert "would delete web01 (was running on n1)" in run_cli("vm delete web01 --dry-run").stdout
 
 
@@ -142,7 +142,7 @@ def test_confirmation_names_object_given_as_option(
     monkeypatch.setattr(sys, "stdin", Terminal("y\n"))
     agent.on("POST", "/v1/center/demote", (200, {"node": "h2"}))
     result = run_cli("center demote --node h2", terminal=True)
-    assert (result.code, "center demote h2. Continue? [y/N] " in result.stderr) == (0, True)
+    assert (result.code, "cluster center demote h2. Continue? [y/N] " in result.stderr) == (0, True)
     assert "serving" in result.stderr
 
 
@@ -235,7 +235,7 @@ def test_dry_run_passes_flags_to_preview(agent: Any, run_cli: Callable[..., Any]
     agent.on("GET", "/v1/membership/members/n3/parting?lost=true", (200, {"name": "n3", "refused": ""}))
     result = run_cli("membership remove n3 --lost --dry-run")
     assert (result.code, "n3" in result.stdout) == (0, True)
-    assert result.stderr.startswith("dry run: girginosvm membership remove n3 --lost: ")
+    assert result.stderr.startswith("dry run: girginosvm cluster remove n3 --lost: ")
 
 
 def test_dry_run_says_that_an_image_in_use_would_not_be_deleted(agent: Any, run_cli: Callable[..., Any]) -> None:

@@ -29,7 +29,7 @@ def test_list_has_project_and_suspension_when_they_matter(second: dict[str, Any]
 @pytest.mark.parametrize("suspended", [True, False])
 def test_unsuspend_says_why_a_vm_stays_suspended(suspended: bool) -> None:
     notes = result_notes("vm unsuspend", {"vm": "web", "suspended": suspended})
-    assert ("customer unsuspend" in " ".join(notes)) == suspended
+    assert ("customer suspend --undo" in " ".join(notes)) == suspended
 
 
 def printed(line: str, answer: dict[str, Any]) -> tuple[str, str]:

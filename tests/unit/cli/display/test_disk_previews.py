@@ -1,4 +1,4 @@
-"""The questions and dry runs of `vm disk rm` and `vm convert` say what is lost."""
+"""The questions and dry runs of `vm disk delete` and `vm convert` say what is lost."""
 
 import sys
 from typing import Any

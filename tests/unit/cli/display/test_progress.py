@@ -197,7 +197,7 @@ def test_drain_waits_until_node_has_no_vote(agent: Any, run_cli: Callable[..., A
     assert result.stderr.splitlines() == [
         "h3 still votes; do not shut its host down yet",
         "h3 no longer votes. Before you shut down its host, see which VMs are still on it: a, b; "
-        "girginosvm node evacuation h3",
+        "girginosvm node maintenance status h3",
     ]
 
 
@@ -206,7 +206,7 @@ def test_drain_exits_with_11_after_timeout(agent: Any, run_cli: Callable[..., An
     agent.on("GET", MEMBERSHIP_PATH, (200, membership("voter")))
     result = run_cli("membership drain --node h3 --timeout 0 -f json")
     assert (result.code, json.loads(result.stdout)) == (11, DRAINED)
-    assert "do not shut its host down yet; the change continues: girginosvm membership status" in result.stderr
+    assert "do not shut its host down yet; the change continues: girginosvm status" in result.stderr
 
 
 def test_completed_drain_prints_no_progress(agent: Any, run_cli: Callable[..., Any]) -> None:
@@ -215,7 +215,7 @@ def test_completed_drain_prints_no_progress(agent: Any, run_cli: Callable[..., A
     result = run_cli("membership drain --node h3")
     assert (result.code, result.stderr) == (
         0,
-        "h3 no longer votes. Before you shut down its host: girginosvm node downtime h3\n",
+        "h3 no longer votes. Before you shut down its host: girginosvm node maintenance status --downtime h3\n",
     )
 
 

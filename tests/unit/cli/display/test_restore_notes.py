@@ -8,7 +8,7 @@ from girginosvm.cli.display.notes import result_notes
 @pytest.mark.parametrize("vms_missing", [0, 1])
 def test_scan_is_advised_while_vms_are_missing(vms_missing: int) -> None:
     notes = result_notes("cluster restored", {"state": "unconfirmed", "absent_nodes": [], "vms_missing": vms_missing})
-    assert ("girginosvm backup scan" in " ".join(notes)) == bool(vms_missing)
+    assert ("girginosvm vm backup scan" in " ".join(notes)) == bool(vms_missing)
 
 
 def test_new_read_only_destination_needs_the_key_of_the_other_cluster():

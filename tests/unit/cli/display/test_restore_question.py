@@ -1,4 +1,4 @@
-"""What `vm backup restore-all` says about its plan before it begins."""
+"""What `vm backup restore --all` says about its plan before it begins."""
 
 import sys
 from collections.abc import Callable

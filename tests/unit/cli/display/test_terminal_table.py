@@ -147,7 +147,7 @@ def test_texts_of_details_are_wrapped_between_words(agent: Any, show: Callable[.
 
 
 def test_command_to_copy_stays_in_one_line(agent: Any, show: Callable[..., list[str]]) -> None:
-    command = "girginosvm membership join --center https://192.0.2.1:1996 --token-file - <<< " + "x" * 60
+    command = "girginosvm cluster join --center https://192.0.2.1:1996 --token-file - <<< " + "x" * 60
     agent.on("POST", "/v1/membership/tokens", (201, {"id": "7d6d", "command": command}))
     assert f"Command: {command}" in show("cluster add-token")
 

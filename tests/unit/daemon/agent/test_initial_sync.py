@@ -103,7 +103,7 @@ def test_every_request_gets_the_reason_for_the_wait(config: Settings) -> None:
         status, answer, _ = send_request(config, method, path)
         assert (status, answer["code"]) == (503, "state-awaited")
     assert "1 of 2 other nodes are reachable" in answer["detail"]
-    assert "membership leave --confirm" in answer["hint"]
+    assert "cluster leave --confirm" in answer["hint"]
     unreachable = send_request(
         config, "GET", "/v1/health", raft=Unavailable("raft-away", "the raft process does not answer")
     )

@@ -84,7 +84,7 @@ async def test_repeated_token_request_does_not_show_the_secret_again(node: LogNo
     first = await create_token(node, "k1")
     problem = await conflict_of(create_token(node, "k1"))
     assert (problem.code, "billing" in problem.detail) == ("secret-shown-once", True)
-    assert "token revoke billing" in problem.hint
+    assert "token delete billing" in problem.hint
     (row,) = node.engine.rows("SELECT name, created_by FROM token")
     assert (row["name"], row["created_by"]) == ("billing", "p1@example.net")
     assert first.value.token.startswith("ops-")

@@ -177,7 +177,7 @@ def test_quorum_of_isolated_observer_advises_to_join_again() -> None:
     assert (quorum.quorum, quorum.code) == (False, "quorum.cut-off")
     assert "replaced while it was off" in quorum.says
     (join,) = [step for step in quorum.by_hand if "membership join" in step.command]
-    assert "girginosvm membership remove n1 --lost" in join.what
+    assert "girginosvm cluster remove n1 --lost" in join.what
     assert "girginosvm cluster recover" not in advised_commands(quorum)
     (check, *_) = check_raft(Facts(quorum=quorum))
     assert (check.state, check.code) == ("fail", "quorum.cut-off")

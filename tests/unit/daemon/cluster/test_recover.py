@@ -52,7 +52,7 @@ def test_center_notes_offer_this_node_only_if_it_is_no_center() -> None:
     (note,) = recover.center_notes(CENTERS, NAMES, "id-n1")
     assert note == "n2 serves https://two.example.net again after it has joined again"
     (note,) = recover.center_notes(CENTERS[1:], NAMES, "id-n1")
-    assert note.endswith("girginosvm center promote --bind 0.0.0.0:1997 --public-url https://two.example.net")
+    assert note.endswith("girginosvm cluster center promote --bind 0.0.0.0:1997 --public-url https://two.example.net")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The answer of `membership status`, and that it agrees with the answer of `quorum`."""
+"""The answer of `status`, and that it agrees with the answer of `quorum`."""
 
 from __future__ import annotations
 

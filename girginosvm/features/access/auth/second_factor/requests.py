@@ -77,8 +77,8 @@ class ShowSecondFactor(Query, frozen=True, kw_only=True):
     examples=("girginosvm user totp enable --user ada@example.org",),
 )
 class EnableTotp(AgentRequest, frozen=True, kw_only=True):
-    """Shows a new secret for an authenticator app. Nothing changes until `user totp confirm` gets a code of the app.
-    Signed-in users give their password, and a recovery code if they have a passkey; root names the user."""
+    """Shows a new secret for an authenticator app. Nothing changes until `user totp enable --confirm` gets a code of
+    the app. Signed-in users give their password, and a recovery code if they have a passkey; root names the user."""
 
     user: OtherUser = ""
     password: Annotated[str, field("Your password.", max_length=256, secret="hash")] = ""
@@ -92,7 +92,7 @@ class EnableTotp(AgentRequest, frozen=True, kw_only=True):
     permission="self.totp",
     summary="Turn the second factor on with its first code",
     response=RecoveryCodes,
-    examples=("girginosvm user totp confirm --user ada@example.org --code 123456",),
+    examples=("girginosvm user totp enable --confirm --user ada@example.org --code 123456",),
 )
 class ConfirmTotp(AgentRequest, frozen=True, kw_only=True):
     """From now on each sign-in needs a code. Shows ten recovery codes, and ends the user's other sessions."""

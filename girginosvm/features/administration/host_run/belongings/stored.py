@@ -82,7 +82,7 @@ def remedy_for(missing: Missing) -> Message:
         case "device":
             return phrase("set the device up again on the host, in a way that outlasts a boot")
         case "copy":
-            return phrase("girginosvm drbd status shows the cause, and what to do")
+            return phrase("girginosvm ha status --replicas shows the cause, and what to do")
 
 
 def expected_copies(turn: Turn, vms: Iterable[str]) -> set[str]:

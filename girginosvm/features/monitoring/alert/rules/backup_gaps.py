@@ -62,7 +62,7 @@ RULES: Final = (
         severity="warning",
         delay_s=_DELAY_S,
         find=_without_policy,
-        overview="girginosvm backup status",
+        overview="girginosvm vm backup status",
         interval_s=900,
         limit=10,
     ),
@@ -81,7 +81,7 @@ RULES: Final = (
         severity="warning",
         delay_s=_DELAY_S,
         find=_own_disk,
-        overview="girginosvm backup status --filter state=own-disk",
+        overview="girginosvm vm backup status --filter state=own-disk",
         interval_s=900,
     ),
 )

@@ -86,7 +86,7 @@ def _overdue(situation: Situation) -> Iterator[Cause]:
                 policy=policy.name,
                 time=time,
             )
-            yield _cause(situation, vm, message, f"girginosvm backup status --filter name={vm.name}")
+            yield _cause(situation, vm, message, f"girginosvm vm backup status --filter name={vm.name}")
 
 
 def _minute(time_ms: int) -> str:
@@ -95,7 +95,7 @@ def _minute(time_ms: int) -> str:
 
 def _center_overdue(situation: Situation) -> Iterator[Cause]:
     if (found := _why_center_is_overdue(situation)) is not None:
-        advice = phrase("make one now, and see the reason if that fails: girginosvm backup run")
+        advice = phrase("make one now, and see the reason if that fails: girginosvm cluster backup run")
         yield Cause(
             resource="cluster", object="center", name="center", message=found[0], advice=advice, since_ms=found[1]
         )
@@ -199,7 +199,7 @@ RULES: Final = (
         severity="critical",
         delay_s=600,
         find=_overdue,
-        overview="girginosvm backup status --filter state=overdue",
+        overview="girginosvm vm backup status --filter state=overdue",
         interval_s=300,
         limit=_MAX_ALERTS,
     ),
@@ -209,7 +209,7 @@ RULES: Final = (
         severity="critical",
         delay_s=3600,
         find=_center_overdue,
-        overview="girginosvm backup list",
+        overview="girginosvm cluster backup list",
         interval_s=60,
     ),
     Rule(

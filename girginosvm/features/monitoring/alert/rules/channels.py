@@ -41,7 +41,7 @@ def _failing_customer_mail(situation: Situation) -> Iterator[Cause]:
             object=row["id"],
             name=row["name"],
             message=phrase("the server of channel {name} does not take the e-mails to customers", name=row["name"]),
-            advice=command("girginosvm portal mail status" if row["failures"] else "girginosvm portal mail list"),
+            advice=command("girginosvm portal status --mail" if row["failures"] else "girginosvm portal mail list"),
         )
 
 
@@ -61,7 +61,7 @@ RULES: Final = (
         severity="warning",
         delay_s=600,
         find=_failing_customer_mail,
-        overview="girginosvm portal mail status",
+        overview="girginosvm portal status --mail",
         interval_s=60,
     ),
 )

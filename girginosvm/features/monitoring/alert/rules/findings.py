@@ -71,9 +71,9 @@ def _center_certificate(situation: Situation, *, has_expired: bool) -> Iterator[
             if has_expired
             else phrase("the certificate of the centers expires on {date}", date=date),
             advice=command(
-                "girginosvm center certificate show"
+                "girginosvm cluster certificate show"
                 if certificate.source == "acme"
-                else "girginosvm center certificate set --cert fullchain.pem --key privkey.pem"
+                else "girginosvm cluster certificate set --cert fullchain.pem --key privkey.pem"
             ),
             since_ms=certificate.valid_until_ms if has_expired else 0,
             is_hidden=is_over and not has_expired,
@@ -107,7 +107,7 @@ RULES: Final = (
         severity="critical",
         delay_s=90,  # nodes test once a minute, so a single failed test raises none
         find=_faulty_tunnels,
-        overview="girginosvm cluster encryption status",
+        overview="girginosvm status --encryption",
     ),
     Rule(
         name="certificate-expiring",

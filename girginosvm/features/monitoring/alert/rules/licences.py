@@ -24,7 +24,7 @@ def _ending(situation: Situation) -> Iterator[Cause]:
             message = phrase("the licence of the module {name} expires on {day}", name=name, day=terms.expires)
         else:
             continue
-        advice = command(f"girginosvm module license {name} --file FILE")
+        advice = command(f"girginosvm cluster module set --license {name} --file FILE")
         yield Cause(resource="module", object=name, name=name, message=message, advice=advice, since_ms=since_ms)
 
 
@@ -35,7 +35,7 @@ RULES: Final = (
         severity="warning",
         delay_s=0,
         find=_ending,
-        overview="girginosvm module list",
+        overview="girginosvm cluster module list",
         interval_s=60,
     ),
 )

@@ -13,7 +13,7 @@ from girginosvm.features.monitoring.alert.records import Severity
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, command
 from girginosvm.features.storage.health.members import load_members
 
-_OVERVIEW: Final = "girginosvm node packages"
+_OVERVIEW: Final = "girginosvm node list --packages"
 _HOUR_S: Final = 3600
 
 

@@ -23,7 +23,7 @@ def _broken(situation: Situation) -> Iterator[Cause]:
                 object=rule.id,
                 name=rule.name,
                 message=phrase("placement rule {name}: {why}", name=rule.name, why=why),
-                advice=command(f"girginosvm placement rule show {rule.name}"),
+                advice=command(f"girginosvm vm placement rule show {rule.name}"),
                 is_hidden=rule.is_soft and bool(situation.planned_nodes),  # it gives way to a maintenance
             )
 
@@ -35,7 +35,7 @@ RULES: Final = (
         severity="warning",
         delay_s=600,
         find=_broken,
-        overview="girginosvm placement rule list",
+        overview="girginosvm vm placement rule list",
         interval_s=60,
     ),
 )

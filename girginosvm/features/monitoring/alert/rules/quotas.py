@@ -37,7 +37,7 @@ RULES: Final = (
         severity="warning",
         delay_s=600,
         find=_nearly_used,
-        overview='girginosvm quota list --filter "used_percent>=90"',
+        overview='girginosvm quota show --all --filter "used_percent>=90"',
         interval_s=60,
         limit=10,
         is_enabled=False,

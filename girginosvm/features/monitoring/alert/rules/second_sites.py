@@ -27,7 +27,7 @@ def _not_ready(situation: Situation) -> Iterator[Cause]:
                 object=site.destination,
                 name=name,
                 message=problem,
-                advice=command(f"girginosvm backup scan {name}"),
+                advice=command(f"girginosvm vm backup scan {name}"),
             )
         if site.destination in unreachable_destinations(db):
             continue  # each VM would repeat that

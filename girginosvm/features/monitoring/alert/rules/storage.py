@@ -53,7 +53,7 @@ def _texts(pool: _Pool, trouble: str, node: str) -> tuple[Message, Message]:
     if trouble == "unavailable":
         return (
             phrase("storage pool {pool} on {node} cannot be used: {why}", pool=pool.name, node=node, why=pool.problem),
-            phrase("check its disk and its mount: girginosvm storage health"),
+            phrase("check its disk and its mount: girginosvm status --storage"),
         )
     advice = phrase("enlarge it, or delete disks that are not needed: girginosvm storage disk list")
     if trouble == "full":
@@ -149,7 +149,7 @@ RULES: Final = (
         severity="critical",
         delay_s=30,
         find=partial(_disks, states=("fail",)),
-        overview="girginosvm storage health",
+        overview="girginosvm status --storage",
         interval_s=30,
     ),
     Rule(
@@ -158,7 +158,7 @@ RULES: Final = (
         severity="warning",
         delay_s=600,
         find=partial(_disks, states=("warn", "fail")),
-        overview="girginosvm storage health",
+        overview="girginosvm status --storage",
         interval_s=30,
     ),
 )

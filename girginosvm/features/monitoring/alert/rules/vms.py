@@ -133,8 +133,9 @@ def _split_brains(situation: Situation) -> Iterator[Cause]:
                 standby=standby,
             ),
             phrase(
-                "girginosvm drbd status shows both copies; to keep the one that the VM uses and overwrite the other: "
-                "girginosvm drbd recover {vm} --discard {standby}",
+                "girginosvm ha status --replicas shows both copies; to keep the one that the VM uses and "
+                "overwrite the other: "
+                "girginosvm ha repair {vm} --discard {standby}",
                 vm=vm_reference(vm.project, vm.name),
                 standby=standby,
             ),
@@ -178,7 +179,9 @@ def _cause_for_all(situation: Situation, policy: Policy) -> Cause | None:
     """Return what keeps every VM from being taken over, or None."""
     if policy.armed and has_enough_nodes(situation.db):
         return None
-    why, advice = ("ha.few-nodes", "girginosvm quorum") if policy.armed else ("ha.disarmed", "girginosvm ha arm")
+    why, advice = (
+        ("ha.few-nodes", "girginosvm status --quorum") if policy.armed else ("ha.disarmed", "girginosvm ha arm")
+    )
     return Cause(
         resource="cluster",
         object="failover",
@@ -212,7 +215,7 @@ def _failovers(situation: Situation) -> Iterator[Cause]:
             name=name,
             node=node,
             message=text,
-            advice=command("girginosvm ha history"),
+            advice=command("girginosvm ha status --history"),
             since_ms=first.at_ms,
         )
 
@@ -253,7 +256,7 @@ RULES: Final = (
         severity="critical",
         delay_s=60,
         find=_split_brains,
-        overview="girginosvm drbd status",
+        overview="girginosvm ha status --replicas",
         interval_s=30,
         limit=_MAX_ALERTS,
     ),
@@ -263,6 +266,6 @@ RULES: Final = (
         severity="warning",
         delay_s=10,
         find=_failovers,
-        overview="girginosvm ha history",
+        overview="girginosvm ha status --history",
     ),
 )

@@ -73,7 +73,7 @@ def only_target(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
         raise Conflict(
             "replica-elsewhere",
             phrase("cannot migrate VM {name} there: its disks are replicated on {names}", name=row.name, names=names),
-            hint=phrase("end the replication first: girginosvm ha unprepare {name}", name=row.name),
+            hint=phrase("end the replication first: girginosvm ha unprotect {name}", name=row.name),
         )
     if not (can_hand_over(db, row) or _is_without_disk(db, row)):  # a guest does not move during a resync
         replicas.require_current_own_copy(db, row)
@@ -90,7 +90,10 @@ def only_target(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
             "cannot migrate VM {name} now: the other copy of its disks is {state}", name=row.name, state=state
         )
         raise Unavailable(
-            "replica-outdated", detail, hint=phrase("girginosvm drbd status shows the progress"), retry_after_s=10
+            "replica-outdated",
+            detail,
+            hint=phrase("girginosvm ha status --replicas shows the progress"),
+            retry_after_s=10,
         )
     return others[0]
 
@@ -108,7 +111,10 @@ def _require_last_writes(db: Reader | Tx, row: Vm, standby: ObservedCopy) -> Non
             "cannot migrate VM {name}: the copy on its node is down, and the other one may lack its last writes",
             name=row.name,
         )
-        hint = phrase("repair its node, or use the other copy as it is: girginosvm drbd promote {name}", name=row.name)
+        hint = phrase(
+            "repair its node, or use the other copy as it is: girginosvm vm recover --from-replica {name}",
+            name=row.name,
+        )
         raise SafetyCheckFailed("replica-outdated", detail, hint=hint)
 
 

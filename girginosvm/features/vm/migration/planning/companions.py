@@ -89,7 +89,7 @@ def taking_along(row: Vm, other: Vm) -> Iterator[None]:
         )
         if isinstance(problem, Unavailable):
             raise Unavailable("vm-busy", detail, retry_after_s=5) from problem
-        raise Conflict("rule-forbids", detail, hint=f"girginosvm placement rule list --vm {row.name}") from problem
+        raise Conflict("rule-forbids", detail, hint=f"girginosvm vm placement rule list --vm {row.name}") from problem
 
 
 def with_companions(

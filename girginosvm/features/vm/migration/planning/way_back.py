@@ -42,7 +42,7 @@ def rule_obstacle(reader: Reader, vm: str, node: str) -> Message | None:
 def require_rules_kept(tx: Tx, vm: str, node: str) -> None:
     """Raise Conflict ``rule-forbids`` if a return would break a rule, as when another VM has just begun its own."""
     if rule := rule_against_return(tx, vm, node):
-        raise Conflict("rule-forbids", _breaks(rule.name), hint="girginosvm placement rule list")
+        raise Conflict("rule-forbids", _breaks(rule.name), hint="girginosvm vm placement rule list")
 
 
 @since(level=5, before=lambda *_: cast("Message | None", None))

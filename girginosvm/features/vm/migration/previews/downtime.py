@@ -46,7 +46,7 @@ class Downtime(msgspec.Struct, frozen=True, kw_only=True):
     permission="node.read",
     summary="Show whether a host may be rebooted or switched off now, and why not",
     response=Downtime,
-    examples=("girginosvm node downtime h2",),
+    examples=("girginosvm node maintenance status --downtime h2",),
 )
 class ShowDowntime(AgentRequest, frozen=True, kw_only=True):
     """It considers the VMs on the host, the quorum, the copies of replicated disks, and Ceph on the same hosts.
@@ -60,7 +60,7 @@ async def show_downtime(context: NodeContext, request: ShowDowntime, _: Actor) -
     view = await context.control.view()
     if not view.leader or view.is_outdated:
         detail = phrase("it is unknown whether the host may go down: this node gets no changes from a leader")
-        raise NoQuorum("no-leader", detail, hint="girginosvm quorum")
+        raise NoQuorum("no-leader", detail, hint="girginosvm status --quorum")
     return await context.read(lambda reader: describe(reader, request.node, view))
 
 

@@ -108,7 +108,7 @@ class StepExecutor:
         ):
             detail = phrase(
                 "the VM is paused because it reaches no up-to-date copy of its disks; a copy returns by itself when "
-                "its full pool has space, and after another error with: girginosvm drbd recover {name}",
+                "its full pool has space, and after another error with: girginosvm ha repair {name}",
                 name=vm.name,
             )
             raise HostError("replica-detached", detail)

@@ -1,4 +1,4 @@
-"""The checks of `center promote` before it enters the log."""
+"""The checks of `cluster center promote` before it enters the log."""
 
 from __future__ import annotations
 

@@ -219,7 +219,7 @@ def test_effective_settings_show_retention_of_cluster(engine: Engine, tmp_path: 
         config.path(name).mkdir(parents=True)
     config.path("raft", "member.json").write_text(f'{{"member": "{NODE}"}}')
     config.path("db", "state.db").symlink_to(engine.path)
-    assert effective_settings(config) == {"event_days": "730 (to change it: girginosvm retention set)"}
+    assert effective_settings(config) == {"event_days": "730 (to change it: girginosvm event retention set)"}
 
 
 def test_only_administrators_may_set_retention() -> None:

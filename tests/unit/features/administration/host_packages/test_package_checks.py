@@ -1,4 +1,4 @@
-"""`node packages`, the daily check and its alerts, on a fake host."""
+"""`node list --packages`, the daily check and its alerts, on a fake host."""
 
 import pytest
 

@@ -49,7 +49,8 @@ def test_same_path_on_another_host_is_conflict_only_at_old_levels(level: int, ex
 
 
 def test_vm_of_an_unreachable_node_is_conflict_for_a_host_with_another_name(adopted: Engine) -> None:
-    """The host may be that node. Its guest would be left running, and `drbd promote` would start a second one."""
+    """The host may be that node. Its guest would be left running, and `vm recover --from-replica` would start a
+    second one."""
     inventory = NodeInventory(vms=(ImportedVm(VM_ID, "shop", "default"),))
     assert conflicts(adopted, inventory) == []
     adopted.run(ReportReachability(node=NODE, away=True), node="leader")

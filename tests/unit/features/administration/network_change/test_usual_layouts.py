@@ -104,7 +104,7 @@ async def test_creation_of_a_network_warns_if_it_gets_two_tags(tagged):
     answer = tagged.engine.run(AddNetwork(name="second", bridge="br-second", vlan=200))
     warning, advice = await warnings("second", answer)
     assert warning.startswith(f"Warning: on {tagged.context.node_name}, the VLAN of network second is inside of")
-    assert advice.endswith("girginosvm safeguard set vlan-trunk --enabled")
+    assert advice.endswith("girginosvm cluster safeguard set vlan-trunk --enabled")
 
 
 @pytest.mark.parametrize("cards", [("eth0", "eth1"), ("eth1", "eth0")])

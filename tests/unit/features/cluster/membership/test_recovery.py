@@ -147,7 +147,7 @@ def test_settings_of_lost_host_are_deleted_by_its_removal(recovered: Engine) -> 
 
 
 def test_returning_host_without_its_vms_is_refused_with_next_step(recovered: Engine) -> None:
-    with pytest.raises(Conflict, match=r"VMs on the lost node m2.*: shop;.*membership remove m2 --lost"):
+    with pytest.raises(Conflict, match=r"VMs on the lost node m2.*: shop;.*cluster remove m2 --lost"):
         admit(recovered, "m2")
     assert list_vms(recovered) == [("shop", SECOND)]
 

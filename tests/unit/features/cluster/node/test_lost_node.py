@@ -61,7 +61,7 @@ async def test_node_is_not_reported_reachable_without_a_leader(cluster_of_two: E
         await check_removal(cluster_of_two, cut_off=False)
     with pytest.raises(NoQuorum, match="has no leader that could check") as caught:
         await check_removal(cluster_of_two, cut_off=True)
-    assert "girginosvm quorum" in (caught.value.hint or "")
+    assert "girginosvm status --quorum" in (caught.value.hint or "")
 
 
 async def test_unreachable_node_can_be_declared_lost(cluster_of_two: Engine) -> None:

@@ -125,7 +125,10 @@ def test_administrator_overrides_the_check_for_one_migration(mixed: Engine) -> N
     vm = running_vm(mixed, "web", "n1")
     with pytest.raises(Conflict) as refused:
         mixed.run(MigrateVm(vm=vm, target="n2"))
-    assert "`vm migrate --ignore-cpu-features`, or for all VMs with `cpu-model ignore`" in refused.value.hint
+    assert (
+        "`vm migrate --ignore-cpu-features`, or for all VMs with `cluster cpu-model set --ignore-feature`"
+        in refused.value.hint
+    )
     with pytest.raises(Invalid, match="name the node"):
         MigrateVm(vm=vm, ignore_cpu_features=True).validate()
     request = MigrateVm(vm=vm, target="n2", ignore_cpu_features=True)

@@ -46,7 +46,7 @@ def test_new_cluster_has_all_safeguards_until_one_is_switched_off() -> None:
         assert (states(engine), next_steps(engine)) == ({("on", True)}, {})
         engine.run(SetSafeguard(safeguard="join-level", enabled=False))
         assert [name for name in SAFEGUARDS if not is_safeguard_on(engine.reader, name)] == ["join-level"]
-        assert next_steps(engine) == {"join-level": "girginosvm safeguard set join-level --enabled"}
+        assert next_steps(engine) == {"join-level": "girginosvm cluster safeguard set join-level --enabled"}
         assert engine.event_texts("safeguard.%") == ["the safeguard join-level was switched off"]
 
 

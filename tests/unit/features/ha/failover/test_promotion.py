@@ -1,4 +1,4 @@
-"""When `drbd promote` is refused, and which power the VM has afterwards."""
+"""When `vm recover --from-replica` is refused, and which power the VM has afterwards."""
 
 import pytest
 

@@ -59,7 +59,7 @@ class Node(ReconcilerHarness):
         await self.domains.define(StepExecutor(self.context).domain_spec(desired))
 
     async def rounds(self, count: int, fault: str = "", *, interval_ms: int = INTERVAL_MS) -> GuestProbe:
-        """Probe a guest with this fault, and return what `ha probes` shows afterwards."""
+        """Probe a guest with this fault, and return what `ha status --probes` shows afterwards."""
         with self.host.state.edit("guest_faults") as faults:
             faults.clear()
             faults.update({self.vm: fault} if fault else {})

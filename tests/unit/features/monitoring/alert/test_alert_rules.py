@@ -254,7 +254,7 @@ async def test_disarmed_cluster_has_one_alert_for_all_vms(engine, watch):
 async def test_split_brain_names_the_command_that_keeps_the_copy_in_use(engine, watch):
     protect(engine, vm := run_vm(engine, "web"))
     unprotect(engine, vm, "off")
-    await assert_only(watch, "split-brain", "web", "girginosvm drbd recover web --discard second")
+    await assert_only(watch, "split-brain", "web", "girginosvm ha repair web --discard second")
     protect_again(engine, vm)
     await assert_all_end(watch)
 

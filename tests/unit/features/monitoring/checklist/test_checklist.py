@@ -288,7 +288,7 @@ def test_failover_is_green_only_while_each_running_vm_would_restart(
         run_vm(engine, "scratch", tags=("no-failover",))
         assert told(engine, "failover") == ("not-applicable", "no-vms", "")
         web = run_vm(engine, "web")
-        assert lines(engine)["failover"].next == "girginosvm ha prepare web"
+        assert lines(engine)["failover"].next == "girginosvm ha protect web"
         assert SummarizeHa().fetch(engine.reader).unreplicated_vms == 2
         protect(engine, web)
         assert told(engine, "failover")[0] == "ok"
@@ -303,10 +303,10 @@ def test_vm_of_an_unreachable_node_leads_to_the_incident_and_is_not_called_runni
         run_vm(engine, "app", node=THIRD)
         lose(engine, FIRST)
         line = lines(engine)["failover"]
-        assert (line.state, line.next) == ("open", "girginosvm incident")
+        assert (line.state, line.next) == ("open", "girginosvm status --incident")
         assert line.says == "VM db should run, but its node is unreachable"
         lose(engine, FIRST, away=False)
-        assert lines(engine)["failover"].next == "girginosvm ha prepare app"
+        assert lines(engine)["failover"].next == "girginosvm ha protect app"
 
 
 def test_replicated_vm_is_not_green_while_failover_is_off() -> None:

@@ -1,4 +1,4 @@
-"""Who had an address, and what `ipam sync` and `ipam repair` make of what hosts see."""
+"""Who had an address, and what `net address sync` and `net address repair` make of what hosts see."""
 
 import pytest
 

@@ -80,7 +80,7 @@ def test_other_vm_cannot_take_the_reserve_until_it_is_released(engine, change):
     with pytest.raises(Problem, match=r"2 GiB (of )?free (memory )?beside 10 GiB reserved for failovers") as refusal:
         run()
     assert refusal.value.code == "memory-short"
-    assert "ha reserve list" in refusal.value.hint
+    assert "ha status --reserves" in refusal.value.hint
     engine.run(SetReserve(scope="none"))
     run()
 

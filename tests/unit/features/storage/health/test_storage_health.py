@@ -1,4 +1,4 @@
-"""The rules of `storage health` on a fake host. ``tests/drivers/test_disks.py`` has what real disks can show."""
+"""The rules of `status --storage` on a fake host. ``tests/drivers/test_disks.py`` has what real disks can show."""
 
 from __future__ import annotations
 

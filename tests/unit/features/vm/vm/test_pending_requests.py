@@ -83,7 +83,7 @@ def test_refused_deletion_names_unreachable_node(engine: Engine, vm: str) -> Non
     with pytest.raises(Conflict, match="its node n2 is unreachable, last known state: running") as refusal:
         engine.run(DestroyVm(vm=vm))
     assert refusal.value.code == "vm-running"
-    assert "membership remove n2 --lost" in refusal.value.hint
+    assert "cluster remove n2 --lost" in refusal.value.hint
 
 
 def test_request_for_reachable_node_does_not_wait(engine: Engine, vm: str) -> None:

@@ -133,7 +133,6 @@ def test_vm_of_one_form_survives_its_host(chromium: Browser, tmp_path_factory: p
         first.wait_for("/v1/pools/default", lambda pool: len(pool["nodes"]) == 3)
         add_users(first)
         first.call_ok("POST", "/v1/networks", PUBLIC)
-        first.call_ok("POST", "/v1/ha/arm", {"dead_after": "8s"})
         with panel_sessions(chromium, first) as open_panel:
             page = open_panel("#/machines/new")
             expect(page.locator("#s-backup a")).to_have_attribute("href", "#/backups/destinations")
@@ -161,6 +160,8 @@ def test_vm_of_one_form_survives_its_host(chromium: Browser, tmp_path_factory: p
             page.select_option("#f-network", "public")
             page.fill("#f-ssh_keys", SSH_KEY)
             page.get_by_label(PROTECT).check()
+            expect(page.locator(".outcome")).to_contain_text("protected as soon as automatic failover is on")
+            first.call_ok("POST", "/v1/ha/arm", {"dead_after": "8s"})
             page.select_option("#f-backup", label="New policy: all VMs, nightly, to nas")
             promise = "On n3, in pool ceph, on network public, protected, backed up nightly, SSH open."
             expect(page.locator(".outcome")).to_have_text(promise)
@@ -172,6 +173,7 @@ def test_vm_of_one_form_survives_its_host(chromium: Browser, tmp_path_factory: p
             assert first.call("GET", f"/v1/vms/{vm}/summary")["says"] == promise
             phone = open_panel("#/machines/new", look=LOOKS[1])
             expect(phone.locator("#f-backup")).to_have_text("nightly politikası · her gece")
+            expect(phone.locator(".outcome")).to_contain_text("her gece yedeklenir")
             assert violations + check(phone, "new-vm-form-narrow") == []
 
             nodes["n3"].stop()

@@ -75,6 +75,7 @@ export default {
   "protected": "korumalı",
   "not protected": "korumasız",
   "protected as soon as it has a standby node": "standby düğümü olur olmaz korumalı",
+  "protected as soon as automatic failover is on": "otomatik yük devretme açılınca korunur",
   "not backed up": "yedeklenmiyor",
   "backed up hourly": "her saat yedeklenir",
   "backed up nightly": "her gece yedeklenir",

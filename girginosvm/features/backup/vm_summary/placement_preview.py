@@ -16,7 +16,6 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import main_reason, summarize
 from girginosvm.features.network.firewall.rules import PRESETS
 from girginosvm.features.network.network.records import find_network
-from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.shared.vm_summary import VmSummary
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
@@ -135,4 +134,4 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
 def _has_failover_at_once(reader: Reader, pool: str) -> bool:
     """Return whether a VM in this pool is protected without a copy of its disks, which could still fail."""
     shared = find_shared_pool(reader, pool)
-    return shared is not None and shared.fence == "proved" and load_policy(reader).armed and has_enough_nodes(reader)
+    return shared is not None and shared.fence == "proved"

@@ -9,6 +9,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies
 from girginosvm.features.network.firewall.rules import PRESETS, FirewallPolicy
+from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.shared.vm_summary import BackupSchedule, VmSummary
 from girginosvm.state.records import Database
 
@@ -28,6 +29,13 @@ _FIREWALLS: Final = {
     "ssh-only": phrase("SSH open"),
     "custom": phrase("with its own firewall rules"),
 }
+
+
+def _protection(db: Database) -> Message:
+    """Describe a VM that has a standby node. It restarts there only while automatic failover works."""
+    if load_policy(db).armed and has_enough_nodes(db):
+        return phrase("protected")
+    return phrase("protected as soon as automatic failover is on")
 
 
 def summarize(
@@ -53,7 +61,7 @@ def summarize(
         phrase("On {node}", node=node) if node else phrase("On a node that is not chosen yet"),
         *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
         phrase("on network {networks}", networks=" + ".join(networks)) if networks else phrase("on no managed network"),
-        phrase("protected") if is_protected else _PROTECTION_FOLLOWS if protect else phrase("not protected"),
+        _protection(db) if is_protected else _PROTECTION_FOLLOWS if protect else phrase("not protected"),
         _BACKUPS[schedule_of(policies)],
         _FIREWALLS[preset] if accepts else phrase("accepts no incoming connection"),
     ]

@@ -29,6 +29,7 @@ RELEASED_TEXTS = (
     "girginosvm vm unsuspend ends that",
     "was not restored: girginosvm vm order set",
     "were not restored: girginosvm vm device add",
+    "the cluster has none: girginosvm center promote",
     "a plan with a volume: girginosvm plan traffic set",
     "girginosvm membership join --center https://{addresses.api}",
 )

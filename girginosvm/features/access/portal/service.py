@@ -104,10 +104,9 @@ def list_warnings(reader: Reader | Tx) -> list[str]:
     return [code for code, applies in found.items() if applies]
 
 
+# Released log commands have these texts in their results, so the texts never change.
 WARNINGS: Final = {
-    "no-center": (
-        "the portal runs on centers, and the cluster has none: girginosvm cluster center promote --public-url URL"
-    ),
+    "no-center": "the portal runs on centers, and the cluster has none: girginosvm center promote --public-url URL",
     "shared-name": "the portal's URL or certificate has the host name of the panel; give it a name of its own, since "
     "browsers send the cookies of operators to every port of a host",
     "other-name": "the certificate is not valid for the public URL: girginosvm portal certificate set",

@@ -105,7 +105,7 @@ def test_removed_objects_leave_no_default_to_their_namesakes(cluster: Cluster) -
 
 def test_pool_that_a_returning_host_replaces_stays_the_default(cluster: Cluster) -> None:
     cluster.run(SetVmDefaults(pool=cluster.fast))
-    used = NodeInventory(pools=(ImportedPool(name="fast", path="/mnt/fast", reserve_percent=5),))
+    used = NodeInventory(pools=(ImportedPool(name="fast", path="/mnt/fast"),))
     cluster.run(ReturnSettings(node=NODE, name="h1", used=used))
     assert cluster.run(AddPool(name="fast", path="/mnt/fast"))["pool"] != cluster.fast
     assert cluster.chosen()[0] == "fast"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Problem
 from girginosvm.features.administration.licence.commands import DisableModule, EnableModule
 from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, ReportNode
@@ -24,6 +25,8 @@ from tests.support.feature_engine import FACTS, NODE
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.replica_records import create_members, protect, report_vm, run_vm
 
+AGENT = Actor(kind="node", id=f"node:{FIRST}", name="first", role=Role.ADMIN)
+
 
 @pytest.fixture
 def vm(engine):
@@ -33,7 +36,7 @@ def vm(engine):
 
 
 def attempt(engine, vm):
-    return engine.run(FulfilProtection(vm=vm, node=FIRST, secret="sealed:1:x"), node=FIRST)["accepted"]
+    return engine.run(FulfilProtection(vm=vm, node=FIRST, secret="sealed:1:x"), node=FIRST, actor=AGENT)["accepted"]
 
 
 def protection(engine, vm):
@@ -76,12 +79,11 @@ def test_pause_after_a_failed_copy_doubles(engine, vm):
     assert attempt(engine, vm)
     for minutes in (5, 10):
         end_copy(engine, vm)
-        engine.ahead_ms += (minutes - 1) * 60_000
-        assert not attempt(engine, vm)
-        engine.ahead_ms += 61_000
-        for node, name in {FIRST: "first", SECOND: "second", THIRD: "third"}.items():
-            engine.run(ReportNode(node=node, name=name, facts=FACTS), node=node)
-        assert attempt(engine, vm)
+        for seconds, is_due in (((minutes - 1) * 60, False), (61, True)):
+            engine.ahead_ms += seconds * 1000
+            for node, name in {FIRST: "first", SECOND: "second", THIRD: "third"}.items():
+                engine.run(ReportNode(node=node, name=name, facts=FACTS), node=node)
+            assert attempt(engine, vm) == is_due
 
 
 def test_copy_that_the_cluster_has_begun_gives_way_to_a_shutdown_and_begins_again(engine, vm):

@@ -139,6 +139,15 @@ def test_closed_routes_are_refused_for_the_objects_of_both_projects(teams: Teams
     assert {name: answer.body[-250:] for name, answer in answers if b"permission-missing" not in answer.body} == {}
 
 
+def test_selector_finds_and_counts_only_the_vms_of_the_own_project(teams: Teams) -> None:
+    own = teams.client.names("/v1/vms", "name")
+    node = teams.node.call("GET", "/v1/nodes")["items"][0]["name"]
+    for query in ("projects=shop,vault", f"nodes={node}", f"projects=shop&vms=vault-web,{teams.other['vm']}"):
+        answer = json.loads(teams.client.send("GET", f"/v1/vms?{query}").body)
+        assert (sorted(vm["name"] for vm in answer["items"]), answer["selected_vms"]) == (sorted(own), len(own))
+        assert "vault-web" not in answer["selection"]
+
+
 def test_token_without_a_grant_can_use_no_open_route(teams: Teams) -> None:
     client = new_token(teams.node, "nobody")
     assert [kind.action.name for kind in OPEN if ask(client, kind, teams.own).status != 403] == []

@@ -5,6 +5,7 @@ import msgspec
 from girginosvm.features.backup.policy.fields import PolicyFields
 from girginosvm.features.backup.policy.records import Policy, Selection, Settings
 from girginosvm.features.backup.policy.retention import Dating, by_own_time
+from girginosvm.features.shared.selector import Match
 from girginosvm.state.records import Database
 
 
@@ -23,6 +24,8 @@ def without_inherited(db: Database, old: Policy, destination: str, settings: Set
     return settings
 
 
-def without_match(db: Database, request: PolicyFields, before: Selection, *, is_replaced: bool) -> msgspec.UnsetType:
+def without_match(
+    db: Database, request: PolicyFields, before: Selection, *, is_replaced: bool
+) -> Match | msgspec.UnsetType:
     """Store nothing about how conditions combine: one of them is enough, and the letter case of tags matters."""
     return msgspec.UNSET

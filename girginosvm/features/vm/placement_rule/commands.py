@@ -98,7 +98,7 @@ class _RuleFields(Command, frozen=True, kw_only=True):
             raise _invalid("/vms", detail)
         if row.is_enabled and not self._only_loosens():
             require_possible(tx, row)
-        rule = _answer(tx, describe(tx, row.id))
+        rule: PlacementRule = _answer(tx, describe(tx, row.id))
         names = ("kind", "soft", "enabled", "vms", "tags", "projects", "plans", "nodes", "match")
         settings = {name: value for name in names if (value := getattr(rule, name)) is not msgspec.UNSET}
         tx.event(event, RESOURCE, row.id, event_text(event, name=row.name), settings=settings)

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from girginosvm.cli.command_table import LIST_PATHS
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import aliases
-from girginosvm.core.texts.command_names import ANY_OPTION, ONLY_FORMS, shown, shown_name
+from girginosvm.core.texts.command_names import ANY_OPTION, ONLY_FORMS, SHOWN, shown, shown_name
 
 
 class CommandField(TypedDict, total=False):
@@ -340,17 +340,24 @@ def families(commands: Sequence[CliCommand]) -> dict[str, Family]:
     return {name: Family(name, bases.get(name), members) for name, members in forms.items()}
 
 
+def _near(commands: Sequence[CliCommand], word: str) -> list[CliCommand]:
+    """Return at least the commands whose shown names begin with a word. Looking at all would delay each start."""
+    moved = (released.removesuffix("*") for released, name in SHOWN.items() if name.startswith(word))
+    starts = (word, *moved)
+    return [command for command in commands if command["name"].startswith(starts)]
+
+
 def match_family(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[Family | None, int]:
     """Return the listed command that the words begin with, by any of its names, and the number of words in that name.
 
     The released name of a form gives a family that consists of this form alone.
     """
     by_name = {str(command["name"]): command for command in commands}
-    listed = families(commands)
+    listed = families(_near(commands, words[0])) if words else {}
 
     def family_of(released: str) -> Family:
         name, selector, _ = shown(released)
-        return Family(released, by_name[released], []) if selector else listed[name]
+        return Family(released, by_name[released], []) if selector else families(_near(commands, name.split()[0]))[name]
 
     if list(words[:2]) == ["ha", "drill"] and any(word.partition("=")[0] in ("--node", "--domain") for word in words):
         return family_of("ha what-if"), 2

@@ -5,10 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from girginosvm.cli import transfers
 from girginosvm.cli.client import Client, Response, new_idempotency_key, with_query
 from girginosvm.cli.commands import Invocation
-from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
@@ -89,6 +87,8 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry out a command that changes something, wait until it is done, and return the exit code."""
     command, options = invocation.command, invocation.options
     if command.get("destructive"):
+        from girginosvm.cli.display import confirmation  # other commands do not need it
+
         if options._dry_run:
             return confirmation.dry_run([invocation], client, console)
         confirmation.confirm([invocation], client, console)
@@ -229,6 +229,8 @@ def _with_given_names(answer: Any, invocation: Invocation) -> Any:
 
 def upload(invocation: Invocation, client: Client, console: Console) -> int:
     """Send a file and print the answer."""
+    from girginosvm.cli import transfers  # other commands do not need it
+
     key, reason = idempotency(invocation)
     path = invocation.options._file
     try:

@@ -80,7 +80,7 @@ def test_run_stops_at_a_kernel_without_drbd_and_continues_after_the_repair_witho
             (2, NEW_KERNEL),
             (1, FIRST_KERNEL),
         ]
-        assert "node upgrade resume" in cli(first, "upgrade status")
+        assert "node run resume" in cli(first, "upgrade status")
         assert KERNEL.full_name in cli(first, "upgrade output n3")
         assert "n1: packages: 2, reboot" in cli(first, "upgrade --all --dry-run")
         packages_of(nodes["n3"]).publish(Package("kmod-drbd9x", "2.0-1"))

@@ -275,7 +275,7 @@ def test_guest_continues_by_itself_when_full_pools_have_space_again(order):
             fill_pool(node)
             await cluster.run_for(5)
         assert (disks(cluster, vm), cluster.answering(vm)) == (["missing", "missing"], [])
-        assert "drbd recover" in cluster.value("SELECT problem FROM vm_found")
+        assert "ha repair" in cluster.value("SELECT problem FROM vm_found")
         for node in nodes:  # the older copy first, and by an agent that has not seen the pool full
             node.kill("agent")
             repair_disk(node)
@@ -318,7 +318,7 @@ def test_copy_with_another_error_is_attached_only_at_the_request_of_a_user(name)
         repair_disk(node)
         await restart_agent(node)
         assert cluster.links[vm].read().copies[node.id].disk == "missing"
-        assert "drbd recover" in cluster.value("SELECT problem FROM replica_found WHERE node = ?", node.id)
+        assert "ha repair" in cluster.value("SELECT problem FROM replica_found WHERE node = ?", node.id)
         node.kill("agent")
         cluster.run(RecoverReplicas(vm=vm))
         await restart_agent(node)

@@ -33,7 +33,7 @@ async def boot_standby_node_first(cluster):
 def test_failover_waits_for_a_promotion_after_both_hosts_have_lost_power():
     async def scenario(cluster):
         vm = await boot_standby_node_first(cluster)
-        assert "drbd promote" in ExplainFailover(vm=vm).fetch(cluster.engine.reader).decision
+        assert "vm recover --from-replica" in ExplainFailover(vm=vm).fetch(cluster.engine.reader).decision
         cluster.acknowledged[vm] -= 1  # the user accepts that
         cluster.run(PromoteReplica(vm=vm))
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)

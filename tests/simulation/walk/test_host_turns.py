@@ -76,7 +76,7 @@ def test_patch_run_stops_at_the_host_whose_vm_cannot_start_and_finishes_after_th
         assert (await rest(run, 60 + SOON_S), status(run).code) == ("stopped", "host-incomplete")
         assert status(run).why.startswith("node h3: it lacks what it had before its turn: VM router does not run on h3")
         assert missing(run) == [("h3", "vm", "router"), *(("h3", "device", address) for address in FUNCTIONS)]
-        assert "node upgrade resume" in status(run).advice
+        assert "node run resume" in status(run).advice
         assert [host_in(run, name).step for name in HOSTS] == ["waiting", "done", "verify"]
         assert [each.name for each in hosts.shutdowns] == ["h2", "h3"]
         assert (host_in(run, "h3").in_maintenance, hosts.packages("h3").system().default_kernel) == (True, FIRST_KERNEL)
@@ -217,7 +217,7 @@ def test_vm_whose_return_stays_refused_is_named_after_a_short_wait():
         state_of(run, "h1").section("facts")["memory_bytes"] = 1 << 30  # a memory module has failed
         assert await rest(run, plan.RETURN_PATIENCE_MS / 1000 + 30) == "done"
         (vm,) = status(run).away
-        assert (vm.name, vm.home, "node evacuation h1" in vm.why) == ("web", "h1", True)
+        assert (vm.name, vm.home, "node maintenance status h1" in vm.why) == ("web", "h1", True)
         assert run.find_vm("web").state == PowerState.RUNNING
 
     run_with_hosts(sequence, settles=False)

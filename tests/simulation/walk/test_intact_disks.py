@@ -118,7 +118,7 @@ def test_deleted_vm_with_an_orphan_gets_advice_that_works():
         assert await run.do("DestroyVm", vm="db", force=True, purge=True) == ""
         await run.do("wait", seconds=250)
         assert await run.do("RestoreBackup", backup=backup) == "disks-intact"
-        assert "restore-all" not in str(run.last_hint)
+        assert "restore --all" not in str(run.last_hint)
         assert await run.do("RestoreBackup", backup=backup, despite_disks=True) == ""
         await run.do("wait", seconds=40)
         await ask(run, "RetainOrphan", path=orphan)

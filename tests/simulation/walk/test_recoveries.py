@@ -178,7 +178,7 @@ async def test_outdated_copy_is_not_replaced_by_a_backup(run):
     assert await run.do("RecoverVm", vm="web") == "node-unheard"
     run.cluster.node("h2").start()
     await run.do("wait", seconds=20)
-    assert "drbd promote web --force" in foreseen(run)["web"].refused
+    assert "vm recover --from-replica web --force" in foreseen(run)["web"].refused
     assert await run.do("RecoverVm", vm="web") == "replica-outdated"
 
 

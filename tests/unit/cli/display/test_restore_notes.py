@@ -20,4 +20,4 @@ def test_new_read_only_destination_needs_the_key_of_the_other_cluster():
 def test_claim_of_a_pool_is_advised_before_the_restore_of_vms() -> None:
     result = {"state": "unconfirmed", "absent_nodes": [], "vms_missing": 1, "unclaimed_pools": ["nas"]}
     text = " ".join(result_notes("cluster restored", result))
-    assert text.index("girginosvm storage pool claim nas") < text.index("restore-all")
+    assert text.index("girginosvm storage pool claim nas") < text.index("restore --all")

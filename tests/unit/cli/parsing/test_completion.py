@@ -55,7 +55,7 @@ def tab(agent: Any, tmp_path: Path) -> Any:
 
 def test_tab_completes_commands_flags_choices_and_codes(tab: Any) -> None:
     assert tab("v") == ["vm"]
-    assert {"create", "list", "delete", "serial"} <= set(tab("vm", ""))
+    assert {"create", "list", "delete", "console"} <= set(tab("vm", ""))
     assert tab("vm", "create", "--mem") == ["--memory"]
     assert tab("vm", "create", "--firmware", "") == ["auto", "bios", "uefi"]
     assert tab("explain", "pool-fu") == ["pool-full"]
@@ -104,7 +104,7 @@ def test_completion_knows_aliases() -> None:
     assert offered("vm show -o json we", vm=["web01"]) == ["web01"]
     assert offered("vm des") == ["destroy"]
     assert offered("vm de") == ["defaults", "delete", "device"]  # an alias is offered only if no name begins so
-    assert {"join", "leave", "recover", "status"} <= set(offered("cluster "))
+    assert {"join", "leave", "recover", "remove"} <= set(offered("cluster "))
     assert offered("nodes l") == ["list", "log"]
     assert offered("vms rm web01 we", vm=["web01", "web02", "db01"]) == ["web01", "web02"]
     assert offered("membership drain h", member=["h1"]) == ["h1"]

@@ -217,7 +217,7 @@ def test_restore_and_its_preview_say_why_there_is_no_vm(engine, site):
     site.watch(**MAPPING, left_out=("web",))
     assert "backup scan far" in reason(destination=site.far)
     site.scan(site.backup("web"))
-    assert "restore-all --destination far" in reason()
+    assert "restore --all --destination far" in reason()
     assert "is left out" in reason(destination=site.far)
 
 

@@ -52,5 +52,5 @@ def test_removal_names_unreachable_members_that_delay_the_rotation(three: Engine
 def test_old_keys_problem_names_removed_node_and_delaying_member() -> None:
     (problem,) = old_keys_problem(OldKeys(("m2",), ("m3",)))
     assert "keys of the removed node m2" in problem
-    assert "membership remove m3 --lost" in problem
+    assert "cluster remove m3 --lost" in problem
     assert old_keys_problem(OldKeys(("m2",))) == []

@@ -380,7 +380,7 @@ def test_panel_has_each_text_and_a_button_for_each_step() -> None:
 
 def test_each_step_is_a_command_with_its_options() -> None:
     flags = {
-        name: {f"--{field['flag']}" for field in command["fields"]} | {"--help"}
+        name: {f"--{field['flag']}" for field in command["fields"]} | {"--help", *name.split()}
         for command in CLI_COMMANDS
         for name in (command["name"], shown_name(command["name"]))
     }

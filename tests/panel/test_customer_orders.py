@@ -94,8 +94,8 @@ def test_customer_with_self_service_is_proposed_a_quota(open_panel: OpenPanel, n
     submit(page, name="bakery", email="it@bakery.example", vcpu="8")
     expect(page.locator(".quota")).to_contain_text("Not limited: Backups")
     limits = {line["resource"]: line["limit"] for line in call(node, "GET", "/v1/customers/bakery/quota")["items"]}
-    # The default quota has 8 TiB of disks, more than the node's 2 TiB, so a quarter of those is proposed.
-    assert (limits["vms"], limits["vcpu"], limits["memory"], limits["disk"]) == (10, 8, 64 << 30, 512 << 30)
+    # The node has 32 GiB of memory and 1000 GiB of storage, less than the limits, so a quarter is proposed.
+    assert (limits["vms"], limits["vcpu"], limits["memory"], limits["disk"]) == (10, 8, 8 << 30, 250 << 30)
 
 
 def test_panel_says_what_has_no_effect_and_what_a_move_leaves(open_panel: OpenPanel, node: PortalNode) -> None:

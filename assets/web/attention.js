@@ -44,9 +44,9 @@ const alertsOf = (rules, ids) => (alert) => rules.includes(alert.rule) && (!ids 
 
 const openText = (name) => t("need.open", { name });
 
-/** Whether a VM has a problem, or is not in its desired state. The pause at the end of a migration is none. */
+/** Whether a VM has a problem, or is not in its desired state. A user's pause, or that of a migration, is none. */
 export const needsAttention = (vm) =>
-  Boolean(vm.problem) || (["fault", "attn"].includes(statusKind(vm.state)) && vm.state_reason !== "migration");
+  Boolean(vm.problem) || (["fault", "attn"].includes(statusKind(vm.state)) && !["migration", "user"].includes(vm.state_reason));
 
 const shownState = (vm) => statusText(vm.problem && vm.state !== "frozen" ? "failed" : vm.state).toLowerCase();
 

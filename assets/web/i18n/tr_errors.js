@@ -2092,6 +2092,7 @@ export default {
   "VM {name} has no saved memory to discard": "{name} sanal makinesinin silinecek kayıtlı belleği yok",
   "the VM was not hibernated": "sanal makine hazırda bekletilmedi",
   "it has the saved memory of these hibernated VMs": "hazırda bekletilen şu sanal makinelerin kayıtlı belleği bu havuzda",
+  "saved memory is still being deleted": "kayıtlı bellek hâlâ siliniyor",
   "these VMs are hibernated": "şu sanal makineler hazırda bekletiliyor",
   "start them, or discard their memory: girginosvm vm hibernate VM --discard-memory": "başlatın ya da belleklerini silin: girginosvm vm hibernate VM --discard-memory",
   "the saved memory cannot be loaded ({reason}); to boot without it, run: girginosvm vm hibernate {name} --discard-memory": "kayıtlı bellek yüklenemiyor ({reason}); bellek olmadan açmak için şunu çalıştırın: girginosvm vm hibernate {name} --discard-memory",

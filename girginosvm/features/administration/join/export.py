@@ -45,6 +45,8 @@ def obstacles(
 ) -> tuple[Message, ...]:
     """Return what a join would lose now: work in progress, and rows that do not fit into a log entry."""
     found = [clauses(filter(None, obstacle)) for obstacle in row_copies.join_obstacles(reader, holdings, node)]
+    if reader.one("SELECT 1 FROM disk_kept WHERE node = ? AND deleting AND path GLOB '*.memory*' LIMIT 1", (node,)):
+        found.append(phrase("saved memory is still being deleted"))  # the cluster would keep it as a retained disk
     return (*found, *data_left_out(reader, holdings, node, decrypt))
 
 

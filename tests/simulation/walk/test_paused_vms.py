@@ -248,7 +248,7 @@ def test_paused_vm_gets_its_protection_and_resume_does_not_wait_for_that():
     async def sequence(run):
         await step(run, "PauseVm", vm="web")
         assert await run.do("ChangeVm", vm="web", protect=True) == ""
-        await until(run, lambda: run.cluster.engine.rows("SELECT 1 FROM vm_migration"), 200)
+        await until(run, lambda: run.cluster.engine.rows("SELECT 1 FROM vm_migration"))
         assert await run.do("ResumeVm", vm="web") == ""
         await until(run, lambda: guest(run)[1] == "running", 200)
         await step(run, "PauseVm", vm="web")

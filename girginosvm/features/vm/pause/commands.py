@@ -21,7 +21,7 @@ from girginosvm.features.vm.snapshot.commands import plan_saved_memory
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
 from girginosvm.features.vm.vm.records import Vm, find_observed
-from girginosvm.features.vm.vm.service import get_vm, request_change, skip_reboots
+from girginosvm.features.vm.vm.service import get_vm, request_change, require_not_migrating, skip_reboots
 from girginosvm.features.vm.vm.suspensions import require_not_suspended
 from girginosvm.state.tx import Tx
 
@@ -95,6 +95,7 @@ class ResumeVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row, found = get_vm(tx, self.vm, allow_deleting=False), find_observed(tx, self.vm)
         require_not_suspended(tx, row)
+        require_not_migrating(tx, row)
         if node := nodes.unreachable_name(tx, row.node):  # the VM may be recovered elsewhere before that node returns
             raise tasks.node_unreachable(row, node)
         if is_hibernated(tx, row.id):

@@ -292,8 +292,8 @@ class _Planner:
         if row.power == "on" and not row.deletion and runs_or_rests(self._reader, row.id):
             return None
         if is_hibernated(self._reader, row.id) and not row.deletion:
-            text = phrase("it is hibernated; it moves when you start it, or discard its memory")
-            return _caused_by("vm-off", text, code="vm-off")
+            cause = phrase("it is hibernated; it moves when you start it, or discard its memory")
+            return _caused_by("vm-off", cause, code="vm-off")
         moves_off = row.found_state in _OFF and not row.deletion and can_hand_over(self._reader, row)
         reason = None if moves_off or self.moves_offline(row) else _power_obstacle(row)
         if reason and reason.code != "vm-stopping" and (text := _explain_state(row)):

@@ -30,6 +30,7 @@ RELEASED_TEXTS = (
     "was not restored: girginosvm vm order set",
     "were not restored: girginosvm vm device add",
     "the cluster has none: girginosvm center promote",
+    "girginosvm backup scan DESTINATION",
     "a plan with a volume: girginosvm plan traffic set",
     "girginosvm membership join --center https://{addresses.api}",
 )

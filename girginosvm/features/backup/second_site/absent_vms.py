@@ -179,7 +179,7 @@ def to_request(
     chosen = other if other and mapping.other_lines == "use" else own
     if chosen is None:
         raise NotFound(
-            "vm-backup-missing", phrase("it has no intact backup"), hint="girginosvm vm backup scan DESTINATION"
+            "vm-backup-missing", phrase("it has no intact backup"), hint="girginosvm backup scan DESTINATION"
         )
     spec = get_backup(db, chosen.id).spec
     nics = assignment.interfaces(spec.nics) if assignment else spec.nics

@@ -79,11 +79,14 @@ async def _check(host: SourceHost, job: CopyRemote) -> SourceVm:
     """Describe the source, which must still be the expected one. Its disks may have moved to other storage."""
     vm = await DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
     if vm.identity != job.expected.identity:
-        raise _changed(phrase("another VM or disk has taken the place of the source"))
+        raise _changed(phrase("the source was replaced by another VM or disk during the import"))
     if (now := _layout(vm)) != (before := _layout(job.expected)):
         raise _changed(phrase("the disks of the source were {before}, and are now {now}", before=before, now=now))
     if job.is_last and vm.is_running:
-        hint = phrase("shut it down in the guest, and finish the import again; resume it first if it is hibernated")
+        hint = phrase(
+            "shut the source down from inside the guest, and finish the import again; if the source is "
+            "hibernated, resume it first"
+        )
         if vm.platform == "physical":
             hint = phrase("boot a rescue system, mount none of the disks there, and finish the import again")
         raise Conflict("import-source-running", phrase("the source {name} is not shut down", name=vm.name), hint=hint)

@@ -41,7 +41,10 @@ async def describe(host: SourceHost, devices: str, choice: DiskChoice) -> Descri
     types = _partition_types(tables[0])
     is_uefi = bool(types & {_EFI_SYSTEM, _MBR_EFI_SYSTEM}) and (_BIOS_BOOT not in types or "firmware" in facts)
     usable_bytes = values.number("MemTotal", facts.get("memory_kib", "0")) * 1024
-    remark = phrase("in use: {devices}; boot a rescue system before you finish the import", devices=in_use)
+    remark = phrase(
+        "these devices are in use on the source: {devices}; boot a rescue system before you finish the import",
+        devices=in_use,
+    )
     return DescribedVm(
         platform="physical",
         name=values.printable(facts.get("name", "").partition(".")[0]),
@@ -63,7 +66,10 @@ async def _partition_table(host: SourceHost, path: str) -> bytes:
     if table.startswith(_GPT_SIGNATURE, 4096) and not _is_gpt(table):
         raise Conflict(
             "import-unsupported",
-            phrase("{path} is partitioned for sectors of 4096 bytes, and disks of VMs have 512", path=path),
+            phrase(
+                "{path} is partitioned for sectors of 4096 bytes, but the disks of VMs have sectors of 512 bytes",
+                path=path,
+            ),
             hint=phrase("create a VM, and copy the files of the host into it"),
         )
     return table

@@ -180,10 +180,10 @@ def _remarks(config: dict[str, str], sections: list[str], drives: dict[str, dict
         devices=[*media, *filter(_OTHER_DEVICES.fullmatch, config)],
     )
     if "pending" in sections:
-        remarks.append(phrase("pending changes of the configuration are not taken over"))
+        remarks.append(phrase("pending changes of the configuration are not imported"))
     if any(map(_is_cloud_init, drives.values())):
         remarks.append(
-            phrase("the cloud-init drive stays behind; disable cloud-init in the guest to keep its settings")
+            phrase("the cloud-init drive is not imported; disable cloud-init in the guest to keep the guest's settings")
         )
     if is_on(config.get("onboot")):
         remarks.append(values.autostart_remark())

@@ -64,7 +64,7 @@ async def copy_disk(
                 copied_bytes = None
             end = await program.finish()
         if copied_bytes is None or end.status or end.output:
-            reason = end.errors or phrase("its reader has ended unexpectedly")
+            reason = end.errors or phrase("the program that reads the disk has ended unexpectedly")
             raise Invalid(
                 "import-source-invalid",
                 phrase("the source cannot read {path}: {reason}", path=disk.path, reason=reason),

@@ -70,14 +70,17 @@ def renamed_disks_remark() -> Message:
 
 def autostart_remark() -> Message:
     """Warn of a source that could run beside its copy."""
-    return phrase("the source starts with its host; switch that off, or it will run beside the imported VM")
+    return phrase(
+        "the source starts automatically with its host; disable its autostart, or it will run at the "
+        "same time as the imported VM"
+    )
 
 
 def not_understood(what: str) -> Invalid:
     """Return the error for a damaged configuration or an unexpected answer."""
     return Invalid(
         "import-source-invalid",
-        phrase("the source reports something that is not understood: {text}", text=printable(what)),
+        phrase("cannot interpret what the source reports: {text}", text=printable(what)),
         hint=phrase("check that the VM starts on its own platform"),
     )
 

@@ -81,7 +81,9 @@ class FileSet:
             case [ovf]:
                 contents = await self._from_ovf(ovf)
             case _:
-                raise Invalid("import-source-invalid", phrase("the files describe several VMs; import each by itself"))
+                raise Invalid(
+                    "import-source-invalid", phrase("the files describe several VMs; import each VM separately")
+                )
         if not contents.disks:
             raise self._uploads[0].refusal(phrase("it contains no disk"))
         contents = await contents.with_firmware_of_first_disk(self._scratch)
@@ -135,7 +137,7 @@ class FileSet:
             for chunk in file.chunks():
                 digest.update(chunk)
             if digest.hexdigest() != checksum[1]:
-                raise file.refusal(phrase("its checksum is not that in the manifest; export or download it again"))
+                raise file.refusal(phrase("its checksum does not match the manifest; export or download it again"))
         self._used.add(file)
         return file
 

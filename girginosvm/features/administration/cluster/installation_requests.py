@@ -63,7 +63,7 @@ class InstallNode(AgentRequest, frozen=True, kw_only=True):
     host_key: Annotated[
         str,
         field(
-            "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.",
+            "Fingerprint of the host's SSH key, from `node install --show-host-key`. Any other key is refused.",
             pattern=r"^(SHA256:[A-Za-z0-9+/]{43}=?)?$",
             pattern_help="a fingerprint such as SHA256:... with 43 characters after the colon",
             max_length=51,

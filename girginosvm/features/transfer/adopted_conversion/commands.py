@@ -46,7 +46,10 @@ class ConvertTask(tasks.Task, frozen=True, kw_only=True):
 def require_adopted(vm: Vm) -> None:
     """Raise Conflict unless the VM is an adopted one."""
     if not vm.adopted:
-        raise Conflict("conversion-unsupported", phrase("VM {name} is an ordinary VM already", name=vm.name))
+        raise Conflict(
+            "conversion-unsupported",
+            phrase("VM {name} is not an adopted VM, so there is nothing to convert", name=vm.name),
+        )
 
 
 def still_running(name: str) -> Conflict:
@@ -68,7 +71,7 @@ class ConversionPreview(msgspec.Struct, frozen=True, kw_only=True):
 @action(
     "GET /v1/vms/{vm}/conversion",
     permission="vm.convert",
-    summary="Show what an adopted VM would lose as an ordinary one",
+    summary="Show what an adopted VM would lose in its conversion",
     response=ConversionPreview,
 )
 class PreviewConversion(AgentRequest, frozen=True, kw_only=True):
@@ -81,7 +84,7 @@ class PreviewConversion(AgentRequest, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/convert",
     cli="vm convert",
     permission="vm.convert",
-    summary="Make an adopted VM an ordinary one",
+    summary="Convert an adopted VM into an ordinary VM",
     audit="convert VM {vm}",
     response=OperationStarted,
     status=202,
@@ -92,15 +95,15 @@ class PreviewConversion(AgentRequest, frozen=True, kw_only=True):
 )
 class ConvertVm(Command, frozen=True, kw_only=True):
     """The VM must be off. Its disks are copied into a storage pool; the originals are only read, and become retained
-    disks. It keeps its UUID, MAC addresses, firmware, UEFI variables and TPM, and gets the devices and the
-    anti-spoofing filter that every VM has. `--dry-run` shows what it loses."""
+    disks. The VM keeps its UUID, MAC addresses, firmware, UEFI variables and TPM, and gets the devices and the
+    anti-spoofing filter that every VM has. `--dry-run` shows what the VM would lose."""
 
     vm: VmRef
     pool: Annotated[str, field("Storage pool for the copies; empty: the default.", resource="pool", max_length=63)] = ""
     networks: Annotated[
         tuple[NameOrId, ...],
         field(
-            "Network of each interface, in their order; empty: that of its bridge.",
+            "Network for each interface, in order; empty: the network of the interface's bridge.",
             resource="network",
             flag="network",
             max_length=8,

@@ -81,7 +81,7 @@ class _TrialPassed(Conflict):
 @action(
     "POST /v1/vms/{vm}/conversion/book",
     permission="vm.report",
-    summary="Book the space for the disks of a VM that is converted",
+    summary="Reserve the space for the disks of a VM that is being converted",
     audit="book the new disks of VM {vm}",
     response=dict[str, str],
     levels=(3,),

@@ -25,7 +25,7 @@ from girginosvm.state.tx import Tx
 _Chosen = Annotated[
     tuple[Entry, ...],
     field(
-        "Only these imports, by the new names of their VMs.",
+        "Only the imports of these VMs, by their names in this cluster.",
         resource="import",
         flag="vm",
         separated=True,
@@ -76,7 +76,7 @@ class NextPasses(SignInFields, Command, frozen=True, kw_only=True):
     "POST /v1/import-hosts/finish",
     cli="vm import-host finish",
     permission="import.create",
-    summary="Copy the last changes of the VMs of a host that were shut down",
+    summary="Finish the imports from a host whose source VMs are shut down",
     audit="finish the imports from {source}",
     response=HostImports,
     status=202,
@@ -85,7 +85,8 @@ class NextPasses(SignInFields, Command, frozen=True, kw_only=True):
     examples=("girginosvm vm import finish --from-host proxmox://pve1 --vm web01,db01",),
 )
 class FinishHostImport(NextPasses, frozen=True, kw_only=True):
-    """Sources that still run keep waiting. Credentials are needed only if they have changed, or after a restart."""
+    """Copies the last changes of each source VM. If a source VM still runs, its import keeps waiting. Credentials are
+    needed only if they have changed, or if the node has been restarted."""
 
 
 @action(
@@ -101,9 +102,12 @@ class FinishHostImport(NextPasses, frozen=True, kw_only=True):
     examples=("girginosvm vm import resume --from-host proxmox://pve1 --private-key key.pem",),
 )
 class ResumeHostImport(NextPasses, frozen=True, kw_only=True):
-    """What has arrived is not copied again. New credentials are tried, and then used for all imports from the host."""
+    """Data that was already copied is not copied again. New credentials are tested, and then used for all imports from
+    the host."""
 
-    refresh: Annotated[bool, field("Also copy the changes of the waiting VMs, which measures their pause.")] = False
+    refresh: Annotated[
+        bool, field("Also copy the latest changes of the waiting imports, to measure the expected downtime.")
+    ] = False
 
 
 @action(
@@ -158,7 +162,7 @@ class ContinueHostImport(Command, frozen=True, kw_only=True):
     destructive=True,
 )
 class CancelHostImport(Command, frozen=True, kw_only=True):
-    """VMs whose import is done stay, and so do all sources."""
+    """VMs whose import is done are kept. The source VMs are not changed."""
 
     source: HostAddress
     vms: _Chosen = ()

@@ -23,5 +23,5 @@ MANIFEST: Final = Feature(
         commands.ContinueHostImport,
     ),
     handlers=_handlers,
-    event_messages={"vm.import-signed-in": "the imports from {source} have got new credentials"},
+    event_messages={"vm.import-signed-in": "the credentials for the imports from {source} were replaced"},
 )

@@ -31,7 +31,7 @@ HostAddress = Annotated[
     ),
 ]
 EachBandwidth = Annotated[
-    int, field("Limit for the copy of each VM; 0: none.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s")
+    int, field("Bandwidth limit for copying each VM; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s")
 ]
 
 
@@ -57,7 +57,7 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
     addresses: Annotated[
         tuple[Entry, ...],
         field(
-            "VM=ADDRESS: an IP address that is set in that guest.",
+            "VM=ADDRESS: an IP address that is configured in the guest of this VM.",
             flag="address",
             separated=True,
             max_length=4 * MAX_VMS,
@@ -80,8 +80,8 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
     examples=("girginosvm vm import --scan proxmox://pve1 --map-network vmbr0=lan",),
 )
 class ScanImportHost(HostFields, AgentRequest, frozen=True, kw_only=True):
-    """Reads all VMs unless some are named, and reserves nothing. Each is checked alone, so all of them together may
-    not fit. Only for administrators."""
+    """Reads all VMs unless some are named, and reserves nothing. Each VM is checked separately, so the cluster may not
+    have room for all of them together. Only for administrators."""
 
 
 @action(
@@ -97,9 +97,9 @@ class ScanImportHost(HostFields, AgentRequest, frozen=True, kw_only=True):
     ),
 )
 class StartHostImport(HostFields, AgentRequest, frozen=True, kw_only=True):
-    """VMs that are off are imported. Running ones are copied; then shut them down, and run `vm import finish
-    --from-host`. A VM that is refused does not stop the others, and a repetition leaves out those that have an import.
-    Only for administrators."""
+    """VMs that are off are imported at once. Running VMs are copied while they run; then shut them down, and run `vm
+    import finish --from-host`. A VM that is refused does not stop the others, and repeating the command skips the VMs
+    that already have an import. Only for administrators."""
 
     parallel: Annotated[int, field("How many VMs are copied at a time.", ge=1, le=8)] = 2
     bandwidth_mib_s: EachBandwidth = 0

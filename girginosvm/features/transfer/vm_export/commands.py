@@ -74,7 +74,11 @@ class ExportVm(Command, frozen=True, kw_only=True):
     vm: Annotated[NameOrId, field("VM, by name or ID.", resource="vm")]
     type: Annotated[
         ExportType,
-        field("An OVA has disks and hardware settings, a qcow2 file one disk.", flag="kind", former_flag="type"),
+        field(
+            "An OVA contains disks and hardware settings; a qcow2 file contains one disk.",
+            flag="kind",
+            former_flag="type",
+        ),
     ] = "ova"
     disk: Annotated[
         _DiskNumber | None,
@@ -86,7 +90,9 @@ class ExportVm(Command, frozen=True, kw_only=True):
         disks = _choose_disks(tx, row, self.disk)
         if self.type == "qcow2" and len(disks) > 1:
             detail = phrase("a qcow2 file holds one disk, but VM {name} has {count}", name=row.name, count=len(disks))
-            raise Conflict("disk-unsupported", detail, hint=phrase("choose one with --disk, or export an OVA"))
+            raise Conflict(
+                "disk-unsupported", detail, hint=phrase("choose a disk with --disk-number, or export an OVA")
+            )
         stem = row.name if self.disk is None else f"{row.name}-disk{self.disk}"
         task = ExportTask(export=tx.new_id(), type=self.type, disks=disks, file=f"{stem}.{self.type}")
         return {"export": task.export, "operation": start_task(tx, row, task).operation}

@@ -60,7 +60,7 @@ def _to_response(row: _ListedExport) -> VmExport:
 
 @action("GET /v1/exports", cli="export list", permission="vm.read", summary="List exports of VMs", response=VmExports)
 class ListExports(ListQuery, frozen=True, kw_only=True):
-    """Only complete exports are listed. `operation list` shows those that are being made."""
+    """Only complete exports are listed. `operation list` shows the exports that are in progress."""
 
     def fetch(self, reader: Reader) -> VmExports:
         rows, cursor = load_page(_ListedExport, reader, _SQL, _COLUMNS, self)
@@ -90,7 +90,8 @@ class ShowExport(Query, frozen=True, kw_only=True):
     examples=("girginosvm vm exports download 0192f3a1 --output web-01.ova",),
 )
 class DownloadExport(StreamingRequest, frozen=True, kw_only=True):
-    """Every node passes it on. Each download is an event. After an error the response is shorter than announced."""
+    """You can download through any node. The event log records each download. If an error occurs, the response is
+    shorter than its announced length."""
 
     media_type: ClassVar[str] = "application/octet-stream"
 

@@ -43,8 +43,8 @@ def refuse_unprepared() -> NoReturn:
 )
 class StartImport(ImportFields, Command, frozen=True, kw_only=True):
     """The new VM is switched off, and has the MAC addresses of its source, which is only read. A source that is off is
-    imported at once. A running one is copied; then shut it down, and run `vm import finish`. Only administrators may
-    name a host."""
+    imported at once. A running source is copied while it runs; then shut it down, and run `vm import finish`. Only
+    administrators may import from a host."""
 
     def apply(self, tx: Tx) -> NoReturn:
         refuse_unprepared()
@@ -88,8 +88,8 @@ class FinishImport(NextPass, frozen=True, kw_only=True):
     examples=("girginosvm vm import resume web01 --private-key key.pem",),
 )
 class ResumeImport(NextPass, frozen=True, kw_only=True):
-    """What has arrived is not copied again. Credentials are needed only if they have changed, or if the node has been
-    restarted."""
+    """Data that was already copied is not copied again. Credentials are needed only if they have changed, or if the
+    node has been restarted."""
 
 
 @action(
@@ -105,11 +105,12 @@ class ResumeImport(NextPass, frozen=True, kw_only=True):
 )
 class TryImport(Command, frozen=True, kw_only=True):
     """The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is
-    saved for `vm import show --screenshot`. The next pass undoes all that it has written."""
+    saved for `vm import show --screenshot`. The next pass of the import undoes everything that the trial boot has
+    written."""
 
     name: ImportRef
     duration_s: Annotated[
-        int, field("How long the copy runs at most.", ge=1, le=3600, flag="duration", unit="seconds")
+        int, field("Maximum duration of the trial boot.", ge=1, le=3600, flag="duration", unit="seconds")
     ] = 120
 
     def apply(self, tx: Tx) -> dict[str, str]:
@@ -118,7 +119,10 @@ class TryImport(Command, frozen=True, kw_only=True):
         if node := unreachable_name(tx, vm.node):
             raise tasks.node_unreachable(vm, node)
         if task.state != "waiting" or not task.has_pass:
-            detail = phrase("VM {name} can be tried when it has been copied once, and its import waits", name=vm.name)
+            detail = phrase(
+                "a trial boot of VM {name} is possible only while its import is waiting after the first copy",
+                name=vm.name,
+            )
             raise Conflict("vm-busy", detail, hint="girginosvm vm import list")
         if task.source.platform == "esxi" and not task.pass_times.first_ms:
             detail = phrase("there is no copy yet: ESXi locks the disks of a running VM")
@@ -142,7 +146,7 @@ class TryImport(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class CancelImport(Command, frozen=True, kw_only=True):
-    """The node deletes all that it has copied. The source stays as it is."""
+    """The node deletes all data that it has copied. The source is not changed."""
 
     name: ImportRef
 

@@ -29,7 +29,7 @@ UploadId = Annotated[
     ),
 ]
 Bandwidth = Annotated[
-    int, field("Limit for the copy over SSH; 0: none.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s")
+    int, field("Bandwidth limit for copying over SSH; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s")
 ]
 Entry = Annotated[str, field("", max_length=300)]
 OtherNetwork = Annotated[
@@ -83,7 +83,7 @@ class SignInFields(Request, frozen=True, kw_only=True):
     host_key: Annotated[
         str,
         field(
-            "Fingerprint of the host's SSH key, from `node install --show-host-key`. Another key is refused.",
+            "Fingerprint of the host's SSH key, from `node install --show-host-key`. Any other key is refused.",
             pattern=r"^(SHA256:[A-Za-z0-9+/]{43}=?)?$",
             pattern_help="a fingerprint such as SHA256:... with 43 characters after the colon",
             max_length=51,
@@ -143,8 +143,10 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     ] = 0
     firmware: Annotated[Literal["auto", "bios", "uefi"], field("Firmware; auto: as the source.")] = "auto"
     secure_boot: Annotated[bool | None, field("Boot only signed systems. Default: as the source.")] = None
-    tpm: Annotated[bool | None, field("Add a new, empty TPM 2.0. Default: if the source has one.")] = None
-    os: Annotated[Literal["auto", "linux", "windows"], field("System of the guest; auto: as the source.")] = "auto"
+    tpm: Annotated[bool | None, field("Add a new, empty TPM 2.0. Default: only if the source has a TPM.")] = None
+    os: Annotated[Literal["auto", "linux", "windows"], field("Operating system of the guest; auto: as the source.")] = (
+        "auto"
+    )
     disk_bus: Annotated[
         Literal["auto", "virtio", "sata"],
         field("Bus of the disks; auto: virtio if the guest has the driver, or virt-v2v can install it."),
@@ -157,7 +159,8 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     addresses: Annotated[
         tuple[Entry, ...],
         field(
-            "[INTERFACE=]ADDRESS: an IP address that is set in the guest; auto: a free one instead of the source's.",
+            "[INTERFACE=]ADDRESS: an IP address that is configured in the guest; auto: a free address "
+            "instead of the source's.",
             flag="address",
             separated=True,
             max_length=64,
@@ -166,7 +169,7 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     macs: Annotated[
         tuple[Entry, ...],
         field(
-            "[INTERFACE=]MAC: another MAC address than the source's; auto: a generated one.",
+            "[INTERFACE=]MAC: a MAC address to use instead of the source's; auto: a generated address.",
             flag="mac",
             separated=True,
             max_length=64,

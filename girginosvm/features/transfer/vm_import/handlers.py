@@ -79,7 +79,7 @@ async def _read_source(
     context: NodeContext, request: ImportFields, actor: Actor
 ) -> tuple[DescribedVm, ImportOrigin, RemoteSource | None]:
     if bool(request.source) == bool(request.upload):
-        detail = phrase("name either a source or an upload")
+        detail = phrase("give either a source or the ID of an upload")
         raise Invalid("body-invalid", detail, errors=(field_error("/source", detail),))
     if request.upload:
         files = local_files.open_upload(context, request.upload)
@@ -126,7 +126,9 @@ async def _continue(context: NodeContext, command: commands.NextPass, actor: Act
 
 async def _link_file(context: NodeContext, request: requests.LinkImportFile, actor: Actor) -> dict[str, str]:
     if actor.kind != "local":
-        raise Forbidden("permission-missing", phrase("only root on the node may import one of its files"))
+        raise Forbidden(
+            "permission-missing", phrase("only root on the node may import a file directly from the node's file system")
+        )
     return await local_files.link_file(context, request)
 
 

@@ -136,7 +136,11 @@ def _by_interface(field: str, entries: Sequence[str], networks: dict[int, Networ
         if value != _AUTO:
             numbers = numbers[:1] if field == "macs" else _first_that_fits(value, {n: networks[n] for n in numbers})
         if not (numbers and value):
-            detail = phrase("no interface can have {value}; check its number and its network", value=repr(entry))
+            detail = phrase(
+                "{value} matches no interface; check the number of the interface, and that the address "
+                "belongs to its network",
+                value=repr(entry),
+            )
             raise invalid_field(field, detail)
         for number in numbers:
             values[number].append(value)

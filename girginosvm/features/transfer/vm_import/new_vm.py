@@ -76,7 +76,9 @@ def create_vm(
             _insert_nic(tx, vm, number, choices.project, nic)
         except Problem as problem:
             if nic.addresses and problem.code.startswith("address-"):
-                problem.set_hint(phrase("--address {number}=auto gives the interface a free one", number=nic.number))
+                problem.set_hint(
+                    phrase("--address {number}=auto gives the interface a free address", number=nic.number)
+                )
             raise
     if drivers := (find_driver_iso(tx, choices.project) if hardware.options.os == "windows" else ""):
         images.request_copy(tx, drivers, placement.node)

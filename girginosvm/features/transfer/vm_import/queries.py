@@ -97,7 +97,8 @@ def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmI
 
 @action("GET /v1/imports", cli="vm import list", permission="import.read", summary="List imports", response=VmImports)
 class ListImports(ListQuery, frozen=True, kw_only=True):
-    """Shows those in progress, the last 200 that have ended, and older ones from hosts while their VMs exist."""
+    """Shows the imports in progress and the last 200 that have ended. Older imports from hosts are listed as long as
+    their VMs exist."""
 
     def fetch(self, reader: Reader) -> VmImports:
         rows, cursor = load_page(_ListedImport, reader, _SQL, _COLUMNS, self)

@@ -21,8 +21,8 @@ class PreviewImport(ImportFields, AgentRequest, frozen=True, kw_only=True):
 
 @action("POST /v1/import-uploads", permission="import.create", summary="Upload a file for an import", status=201)
 class UploadImportFile(StreamingRequest, frozen=True, kw_only=True):
-    """The answer has the ID `upload`. Give it with each further file and with the import, and send all of these to the
-    same node. Files that no import uses are deleted after two hours."""
+    """The answer has the ID `upload`. Give it with each further file and with the import, and send all these requests
+    to the same node. Files that no import uses are deleted after two hours."""
 
     is_upload: ClassVar[bool] = True
 
@@ -54,7 +54,7 @@ class LinkImportFile(AgentRequest, frozen=True, kw_only=True):
 )
 class ShowImportScreenshot(AgentRequest, frozen=True, kw_only=True):
     """The command line writes a PNG image to the standard output: `girginosvm vm import show --screenshot web01 >
-    boot.png`. It is deleted when the import ends."""
+    boot.png`. The screenshot is deleted when the import ends."""
 
     name: ImportRef
 

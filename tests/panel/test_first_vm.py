@@ -107,9 +107,9 @@ def test_keys_that_an_earlier_release_kept_in_the_browser_are_offered_until_they
     name = "girginosvm.ssh-keys." + page.evaluate("import('./http.js').then((http) => http.currentUser().name)")
     page.evaluate("([name, key]) => localStorage.setItem(name, key)", [name, SSH_KEY])
     page.evaluate("location.hash = '#/machines/new'")
-    page.get_by_text("kept in this browser: 1").scroll_into_view_if_needed()
+    page.get_by_text("kept 1 key in this browser").scroll_into_view_if_needed()
     assert check(page, "first-vm-remembered-keys") == []
     press(page, "Save them in my account")
     expect(page.locator(".used-keys .chip")).to_have_text(["ada@desk"])
-    expect(page.get_by_text("kept in this browser")).to_have_count(0)
+    expect(page.get_by_text("key in this browser")).to_have_count(0)
     assert page.evaluate("(name) => localStorage.getItem(name)", name) == ""

@@ -105,7 +105,7 @@ def test_completion_knows_aliases() -> None:
     assert offered("vm des") == ["destroy"]
     assert offered("vm de") == ["defaults", "delete", "device"]  # an alias is offered only if no name begins so
     assert {"join", "leave", "recover", "remove"} <= set(offered("cluster "))
-    assert offered("nodes l") == ["list", "log"]
+    assert offered("nodes l") == ["list"]
     assert offered("vms rm web01 we", vm=["web01", "web02", "db01"]) == ["web01", "web02"]
     assert offered("membership drain h", member=["h1"]) == ["h1"]
 

@@ -64,6 +64,7 @@ def test_program_continues_after_the_time_limit(node):
 
 
 def test_agent_that_blocks_commands_is_recognized(node):
+    """Fails if the real agent's refusal does not become the error guest-exec-disabled."""
     run(node, "sh", "-c", RESTART_AGENT)
 
     def is_refused():

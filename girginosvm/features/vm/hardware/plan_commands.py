@@ -22,6 +22,7 @@ from girginosvm.features.access.vm_defaults.records import shown_defaults
 from girginosvm.features.access.vm_defaults.service import change_defaults, forget_plan
 from girginosvm.features.vm.hardware.plan_service import DEDICATED_PREFIX, Plan, get_plan, store_nesting
 from girginosvm.features.vm.order.service import PlanContents, store_contents
+from girginosvm.state.results import without_unset
 from girginosvm.state.tx import Tx
 
 MAX_PLANS: Final = 1000
@@ -65,7 +66,7 @@ class AddPlan(Command, frozen=True, kw_only=True):
     def validate(self) -> None:
         _check_memory(self.name, self.memory_mb)
 
-    def apply(self, tx: Tx) -> Plan:
+    def apply(self, tx: Tx) -> dict[str, object]:
         if tx.one("SELECT 1 FROM plan WHERE name = ?", (self.name,)):
             hint = phrase("choose another name, or change it: girginosvm plan set {name}", name=self.name)
             raise Conflict("plan-exists", phrase("there is already a plan named {name}", name=self.name), hint=hint)
@@ -77,7 +78,7 @@ class AddPlan(Command, frozen=True, kw_only=True):
         tx.insert("plan", created_index=tx.index, **size)
         store_nesting(tx, self.name, self.nested)
         tx.event("plan.added", "plan", self.name, event_text("plan.added", name=self.name))
-        return get_plan(tx, self.name)
+        return without_unset(get_plan(tx, self.name))
 
 
 @action(
@@ -129,7 +130,7 @@ class ChangePlan(Command, frozen=True, kw_only=True):
             hint = phrase("girginosvm plan set --help lists the settings")
             raise Invalid("body-invalid", phrase("nothing to change"), hint=hint)
 
-    def apply(self, tx: Tx) -> Plan:
+    def apply(self, tx: Tx) -> dict[str, object]:
         plan, changes = get_plan(tx, self.plan), self._changes()
         _check_memory(plan.name, self.memory_mb or plan.memory_mb)
         for column, value in changes.items():
@@ -138,7 +139,8 @@ class ChangePlan(Command, frozen=True, kw_only=True):
         if changes or not changed_defaults(self):
             what = ", ".join(f"{name}={value}" for name, value in changes.items())
             tx.event("plan.changed", "plan", plan.name, event_text("plan.changed", name=plan.name, what=what))
-        return msgspec.structs.replace(get_plan(tx, plan.name), defaults=shown_defaults(tx, "plan", plan.name))
+        defaults = shown_defaults(tx, "plan", plan.name)
+        return without_unset(msgspec.structs.replace(get_plan(tx, plan.name), defaults=defaults))
 
 
 @action(

@@ -1,7 +1,6 @@
 """Requests that run a command in a guest. Its arguments, input and output never enter the log."""
 
 import re
-from pathlib import PureWindowsPath
 from typing import Annotated, Final
 
 import msgspec
@@ -74,7 +73,7 @@ class RunInGuest(AgentRequest, frozen=True, kw_only=True):
         """The file name of the program. A whole line that was quoted by mistake loses its arguments."""
         first = self.command[0]
         is_windows_path = first[1:3] == ":\\" and first.lower().endswith(".exe")  # blanks are usual there
-        name = PureWindowsPath(first if is_windows_path else re.split(r"[\s=]", first.strip())[0]).name
+        name = re.split(r"[/\\]", first if is_windows_path else re.split(r"[\s=]", first.strip())[0])[-1]
         return "".join(each for each in name if each.isprintable())[:_MAX_PROGRAM_LENGTH]
 
 

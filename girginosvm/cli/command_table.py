@@ -56,7 +56,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -86,11 +86,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alerts/{alert}/ack',
         'kind': 'command',
         'summary': 'Acknowledge an alert',
-        'doc': 'Shows others that you take care of it. The alert stays until its cause is gone, and its end is sent.',
+        'doc': 'Shows other users that you are working on the problem. The alert stays active until its cause is gone, and the channels are told when it ends.',
         'positionals': ['alert'],
         'examples': [],
         'fields': [
-            {'name': 'alert', 'help': 'ID of the alert, or its beginning.', 'flag': 'alert', 'type': 'str', 'ref': 'alert', 'required': True},
+            {'name': 'alert', 'help': 'ID of the alert, or the first characters of the ID.', 'flag': 'alert', 'type': 'str', 'ref': 'alert', 'required': True},
             {'name': 'undo', 'help': 'Take the acknowledgement back.', 'flag': 'undo', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
@@ -101,7 +101,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-channels',
         'kind': 'command',
         'summary': 'Add a channel that alerts are sent to',
-        'doc': 'It gets the alerts that begin or end from now on. A heartbeat gets none: its URL is called each minute while the cluster has a quorum. `alert channel test` shows whether the channel works.',
+        'doc': 'The channel gets the alerts that begin or end from now on. A heartbeat channel gets no alerts: its URL is called each minute while the cluster has a quorum. `alert channel test` shows whether the channel works.',
         'positionals': ['name'],
         'examples': [
             'girginosvm alert channel create ops --kind email --to ops@example.com --from cluster@example.com --host smtp.example.com --user cluster --password-file password.txt',
@@ -110,7 +110,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'min_severity', 'help': 'Send only alerts of at least this severity.', 'flag': 'min-severity', 'type': 'str', 'choices': ['critical', 'warning'], 'optional': True},
-            {'name': 'label', 'help': 'What messages call this cluster; default: `cluster of` and its center or its oldest node.', 'flag': 'label', 'type': 'str', 'optional': True},
+            {'name': 'label', 'help': 'Name of this cluster in messages; default: `cluster of` and the name of its center or oldest node.', 'flag': 'label', 'type': 'str', 'optional': True},
             {'name': 'to', 'help': 'email: addresses of the recipients.', 'flag': 'to', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'sender', 'help': 'email: address of the sender.', 'flag': 'from', 'type': 'str', 'optional': True},
             {'name': 'host', 'help': 'email: name or address of the SMTP server.', 'flag': 'host', 'type': 'str', 'optional': True},
@@ -127,7 +127,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'insecure', 'help': 'webhook, heartbeat: allow a URL with http://. Others can then read the messages.', 'flag': 'insecure', 'type': 'bool', 'optional': True},
             {'name': 'ca_cert', 'help': "Certificate of the server's CA, PEM; default: the CAs that the host trusts.", 'flag': 'ca-cert', 'type': 'str', 'optional': True, 'file': 'ca-cert'},
             {'name': 'name', 'help': 'Lowercase letters, digits and hyphens, at most 63 characters.', 'flag': 'name', 'type': 'str', 'required': True},
-            {'name': 'kind', 'help': 'How it is reached.', 'flag': 'kind', 'type': 'str', 'choices': ['email', 'heartbeat', 'webhook'], 'required': True},
+            {'name': 'kind', 'help': 'Kind of the channel.', 'flag': 'kind', 'type': 'str', 'choices': ['email', 'heartbeat', 'webhook'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -137,12 +137,12 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-channels/{channel}/deliveries',
         'kind': 'query',
         'summary': 'List the latest messages of a channel, newest first',
-        'doc': 'Those that wait, and the last 100 that have ended. Tests, heartbeats and messages about a lost quorum are not among them.',
+        'doc': 'Lists the queued messages, and the last 100 that were delivered or dropped. Tests, heartbeats and messages about a lost quorum are not listed.',
         'positionals': ['channel'],
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -156,12 +156,12 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-channels',
         'kind': 'query',
         'summary': 'List the channels that alerts are sent to',
-        'doc': 'Each with its last delivery and its last error.',
+        'doc': 'Shows the last delivery and the last error of each channel.',
         'positionals': [],
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -174,7 +174,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-channels/{channel}',
         'kind': 'command',
         'summary': 'Remove a channel',
-        'doc': 'Messages that wait for it are not sent any more.',
+        'doc': 'Messages that are still queued for the channel are not sent.',
         'positionals': ['channel'],
         'examples': [],
         'fields': [
@@ -189,14 +189,14 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-channels/{channel}/settings',
         'kind': 'command',
         'summary': 'Change a channel',
-        'doc': 'What you leave out stays, and an empty value removes a setting. Messages that wait are tried again at once.',
+        'doc': 'Settings that you leave out do not change, and an empty value removes a setting. Queued messages are tried again at once.',
         'positionals': ['channel'],
         'examples': [
             'girginosvm alert channel set ops --to ops@example.com,night@example.com',
         ],
         'fields': [
             {'name': 'min_severity', 'help': 'Send only alerts of at least this severity.', 'flag': 'min-severity', 'type': 'str', 'choices': ['critical', 'warning'], 'optional': True},
-            {'name': 'label', 'help': 'What messages call this cluster; default: `cluster of` and its center or its oldest node.', 'flag': 'label', 'type': 'str', 'optional': True},
+            {'name': 'label', 'help': 'Name of this cluster in messages; default: `cluster of` and the name of its center or oldest node.', 'flag': 'label', 'type': 'str', 'optional': True},
             {'name': 'to', 'help': 'email: addresses of the recipients.', 'flag': 'to', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'sender', 'help': 'email: address of the sender.', 'flag': 'from', 'type': 'str', 'optional': True},
             {'name': 'host', 'help': 'email: name or address of the SMTP server.', 'flag': 'host', 'type': 'str', 'optional': True},
@@ -236,7 +236,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-channels/{channel}/test',
         'kind': 'command',
         'summary': 'Send a test message to a channel, from every voting node',
-        'doc': 'Each voting node may have to send alerts. The test fails if one of them cannot, and names the reason of each.',
+        'doc': 'Any voting node may have to send alerts. The test fails if a node cannot send, and gives the reason for each such node.',
         'positionals': ['channel'],
         'examples': [],
         'fields': [
@@ -257,7 +257,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -271,7 +271,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-rules',
         'kind': 'query',
         'summary': 'List the rules by which alerts are raised',
-        'doc': 'Each with its delay, its severity, and the number of its active alerts.',
+        'doc': 'Shows the delay, the severity and the number of active alerts of each rule.',
         'positionals': [],
         'examples': [],
         'fields': [],
@@ -292,11 +292,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'rule', 'help': 'Name of the rule.', 'flag': 'rule', 'type': 'str', 'ref': 'alert-rule', 'required': True},
-            {'name': 'enabled', 'help': 'Whether it raises alerts.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
+            {'name': 'enabled', 'help': 'Whether the rule raises alerts.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
             {'name': 'delay', 'help': 'How long the cause must last, such as 5m; at most 30d.', 'flag': 'delay', 'type': 'str', 'default': ''},
             {'name': 'severity', 'help': 'Severity of its alerts.', 'flag': 'severity', 'type': 'str', 'choices': ['critical', 'warning'], 'optional': True},
-            {'name': 'reset', 'help': 'Return to the defaults first.', 'flag': 'reset', 'type': 'bool', 'default': False},
-            {'name': 'threshold', 'help': 'For a rule about load: the percentage at which it begins.', 'flag': 'threshold', 'type': 'int', 'optional': True},
+            {'name': 'reset', 'help': 'Reset the rule to its defaults before the other options apply.', 'flag': 'reset', 'type': 'bool', 'default': False},
+            {'name': 'threshold', 'help': 'For a rule about load: the percentage at which an alert is raised.', 'flag': 'threshold', 'type': 'int', 'optional': True},
             {'name': 'tag', 'help': 'For a rule about the load of VMs: only those with this tag; empty: all.', 'flag': 'tag', 'type': 'str', 'optional': True},
         ],
         'idempotent': True,
@@ -311,7 +311,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'positionals': ['alert'],
         'examples': [],
         'fields': [
-            {'name': 'alert', 'help': 'ID of the alert, or its beginning.', 'flag': 'alert', 'type': 'str', 'ref': 'alert', 'required': True},
+            {'name': 'alert', 'help': 'ID of the alert, or the first characters of the ID.', 'flag': 'alert', 'type': 'str', 'ref': 'alert', 'required': True},
         ],
     },
     {
@@ -319,8 +319,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/alert-silences',
         'kind': 'command',
-        'summary': 'Send no new alerts of a rule, of an object or at all, for a time',
-        'doc': 'Silenced alerts are still listed. One that outlasts the silence is sent then. The end of an alert whose start was sent is always sent.',
+        'summary': 'Silence the alerts of a rule or an object, or all alerts, for a time',
+        'doc': 'Silenced alerts are listed, but not sent. An alert that is still active when the silence ends is sent then. If the start of an alert was sent, its end is always sent, too.',
         'positionals': [],
         'examples': [
             'girginosvm alert silence create --node node2 --duration 2h --why "new memory"',
@@ -331,8 +331,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'duration', 'help': 'How long, such as 2h; at most 90d.', 'flag': 'duration', 'type': 'str', 'former_flag': 'for', 'required': True},
             {'name': 'rule', 'help': 'Only the alerts of this rule.', 'flag': 'rule', 'type': 'str', 'ref': 'alert-rule', 'default': ''},
             {'name': 'vm', 'help': 'Only the alerts of this VM.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'default': ''},
-            {'name': 'node', 'help': 'Only those of this node, its pools, disks and VMs.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
-            {'name': 'alert', 'help': 'Only the rule and the object of this alert.', 'flag': 'alert', 'type': 'str', 'ref': 'alert', 'default': ''},
+            {'name': 'node', 'help': 'Only the alerts of this node and of its pools, disks and VMs.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
+            {'name': 'alert', 'help': 'Only alerts with the same rule and object as this alert.', 'flag': 'alert', 'type': 'str', 'ref': 'alert', 'default': ''},
             {'name': 'all', 'help': 'All alerts.', 'flag': 'all', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
@@ -343,11 +343,11 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/alert-silences/{silence}',
         'kind': 'command',
         'summary': 'End a silence',
-        'doc': 'The alerts that it has held back are sent, if they still last.',
+        'doc': 'Alerts that the silence has suppressed are sent now, if they are still active.',
         'positionals': ['silence'],
         'examples': [],
         'fields': [
-            {'name': 'silence', 'help': 'ID of the silence, as `alert silence list` has it.', 'flag': 'silence', 'type': 'str', 'ref': 'silence', 'required': True},
+            {'name': 'silence', 'help': 'ID of the silence, from `alert silence list`.', 'flag': 'silence', 'type': 'str', 'ref': 'silence', 'required': True},
         ],
         'idempotent': True,
     },
@@ -362,7 +362,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -399,7 +399,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -487,7 +487,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -634,7 +634,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -722,7 +722,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -871,7 +871,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -962,7 +962,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -1066,7 +1066,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/backup-report/channels/{channel}',
         'kind': 'command',
         'summary': 'Send the report on backups to an alert channel each day',
-        'doc': 'It is sent also if all is well, or if nothing was backed up. So a day without it means that something is wrong. Choose a time after the end of your backup windows.',
+        'doc': 'The report is sent even if all is well, or if nothing was backed up. So a day without a report means that something is wrong. Choose a time after the end of your backup windows.',
         'positionals': ['channel'],
         'examples': [
             'girginosvm alert channel set ops --backup-report 07:00',
@@ -1243,7 +1243,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -1289,8 +1289,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/balance/cancel',
         'kind': 'command',
-        'summary': 'Drop the moves of balancing that have not begun',
-        'doc': 'Their VMs are left out of all plans for an hour. `vm migrate --cancel` ends a migration that runs.',
+        'summary': 'Cancel the moves of balancing that have not begun',
+        'doc': 'These VMs are left out of all plans for an hour. `vm migrate --cancel` cancels a running migration.',
         'positionals': [],
         'examples': [
             'girginosvm cluster balance cancel',
@@ -1303,8 +1303,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'GET',
         'path': '/v1/balance/plan',
         'kind': 'query',
-        'summary': 'Show which moves would end a shortage or mend a rule',
-        'doc': 'Each move has its reason, the bytes to copy, and the load of both nodes before and after it. VMs move only away from a node that has been short of processor time or memory for minutes, or because a placement rule is broken. Nothing is changed.',
+        'summary': 'Show which moves would relieve a node or repair a rule violation',
+        'doc': 'Shows for each move its reason, the bytes to copy, and the load of both nodes before and after the move. A VM moves only if the processors or the memory of its node have been overloaded for minutes, or if a placement rule is violated. Nothing is changed.',
         'positionals': [],
         'examples': [
             'girginosvm cluster balance status --plan',
@@ -1317,7 +1317,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/balance',
         'kind': 'command',
         'summary': 'Switch automatic balancing on or off, and set its hours',
-        'doc': 'With `--auto` the cluster makes a plan every minute, and applies it. Settings that are not named stay as they are. Balancing never moves a VM with the tag no-balance.',
+        'doc': 'With `--auto` the cluster makes a plan every minute, and applies it. Settings that you leave out do not change. Balancing never moves a VM with the tag no-balance.',
         'positionals': [],
         'examples': [
             'girginosvm cluster balance set --auto',
@@ -1326,8 +1326,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [
             {'name': 'auto', 'help': 'Move VMs without being asked.', 'flag': 'auto', 'type': 'bool', 'optional': True},
             {'name': 'hours', 'help': 'When automatic moves may begin, such as 22:00-06:00,12:00-13:00; or always.', 'flag': 'active-hours', 'type': 'str', 'optional': True, 'former_flag': 'hours'},
-            {'name': 'time_zone', 'help': 'Time zone of the hours, such as Europe/Istanbul. At first UTC.', 'flag': 'time-zone', 'type': 'str', 'default': ''},
-            {'name': 'minutes', 'help': 'How long a shortage has to last. At first 5.', 'flag': 'minutes', 'type': 'int', 'optional': True},
+            {'name': 'time_zone', 'help': 'Time zone of the hours, such as Europe/Istanbul. Initially UTC.', 'flag': 'time-zone', 'type': 'str', 'default': ''},
+            {'name': 'minutes', 'help': 'Minutes for which a node has to be overloaded before VMs move. Initially 5.', 'flag': 'minutes', 'type': 'int', 'optional': True},
             {'name': 'place_by_load', 'help': 'Let new VMs avoid busy nodes. On in new clusters.', 'flag': 'place-by-load', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
@@ -1338,7 +1338,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/balance',
         'kind': 'query',
         'summary': 'Show the settings of balancing, and its moves',
-        'doc': 'The moves that wait or run, and the past ones, each with its reason and its result.',
+        'doc': 'Lists the waiting, running and past moves, each with its reason and its result.',
         'positionals': [],
         'examples': [
             'girginosvm cluster balance status',
@@ -1467,7 +1467,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/checklist/{line}/dismiss',
         'kind': 'command',
         'summary': 'Dismiss a line of the checklist, with a reason',
-        'doc': 'The line no longer counts as open, and shows who has dismissed it and why. Give the reason with `--why`, or in the header `X-Why`. Alerts and the other checks of `doctor` stay as they are.',
+        'doc': 'The line is no longer open, and shows who has dismissed it and why. Give the reason with `--why`, or in the header `X-Why`. Alerts and the other checks of `doctor` are not affected.',
         'positionals': ['line'],
         'examples': [
             'girginosvm cluster checklist dismiss alerts --why "Prometheus alerts us"',
@@ -1830,7 +1830,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -1992,7 +1992,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2085,7 +2085,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2187,7 +2187,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2303,7 +2303,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2391,7 +2391,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2460,7 +2460,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2499,7 +2499,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2605,7 +2605,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2623,7 +2623,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2642,7 +2642,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm event verify',
         ],
         'fields': [
-            {'name': 'after', 'help': 'Continue here: `next` of the previous answer.', 'flag': 'cursor', 'type': 'str', 'former_flag': 'after', 'default': ''},
+            {'name': 'after', 'help': 'Where to continue: the value `next` of the previous answer.', 'flag': 'cursor', 'type': 'str', 'former_flag': 'after', 'default': ''},
             {'name': 'limit', 'help': 'Number of events to check in one request.', 'flag': 'limit', 'type': 'int', 'default': 20000},
         ],
         'chunked': True,
@@ -2673,7 +2673,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2748,7 +2748,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -2816,7 +2816,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3041,7 +3041,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3062,7 +3062,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3124,7 +3124,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3162,7 +3162,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3245,7 +3245,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3381,7 +3381,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3495,14 +3495,14 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/incident',
         'kind': 'query',
         'summary': 'Show what is down, frozen or restarted, and what to do next',
-        'doc': 'An incident lasts while a node, the quorum or a storage pool is lost. This command changes nothing, and also works without a quorum: it then asks this host and the members that still answer. A VM of which no host can tell is `unknown`, with its last known state. For a day after an incident, it says what remains to be done.',
+        'doc': 'An incident lasts while a node, the quorum or a storage pool is lost. This command changes nothing, and works even without a quorum: it then asks this host and the members that still answer. If no host reports on a VM, the VM is shown as `unknown`, with its last known state. For a day after an incident, the command says what remains to be done.',
         'positionals': [],
         'examples': [
             'girginosvm status --incident',
             'girginosvm status --incident --limit 1000 -f json',
         ],
         'fields': [
-            {'name': 'limit', 'help': 'How many VMs to list, the worst first. The counts have all.', 'flag': 'limit', 'type': 'int', 'default': 100},
+            {'name': 'limit', 'help': 'How many VMs to list, the most urgent first. The counts always include all VMs.', 'flag': 'limit', 'type': 'int', 'default': 100},
         ],
     },
     {
@@ -3542,7 +3542,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3562,7 +3562,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3612,7 +3612,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3778,7 +3778,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3828,7 +3828,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': '-index'},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -3977,7 +3977,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -4046,7 +4046,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -4364,7 +4364,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -4377,7 +4377,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/log',
         'kind': 'query',
         'summary': "Show the log of a node's host",
-        'doc': 'The newest lines that the services of girginosvm, libvirt and the kernel have written to the journal of systemd. Secrets are taken out.',
+        'doc': 'Shows the newest lines that the services of girginosvm, libvirt and the kernel have written to the systemd journal. Secrets are removed.',
         'positionals': ['node'],
         'examples': [
             'girginosvm node show --log h2 --min-severity warning',
@@ -4386,7 +4386,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [
             {'name': 'node', 'help': 'Node, by name or ID.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
             {'name': 'text', 'help': 'Only lines with this text, in upper or lower case.', 'flag': 'search', 'type': 'str', 'former_flag': 'text', 'default': ''},
-            {'name': 'source', 'help': 'Who has written the lines.', 'flag': 'writer', 'type': 'str', 'choices': ['all', 'girginosvm', 'kernel', 'libvirt'], 'former_flag': 'source', 'default': 'all'},
+            {'name': 'source', 'help': 'Only lines from this source.', 'flag': 'writer', 'type': 'str', 'choices': ['all', 'girginosvm', 'kernel', 'libvirt'], 'former_flag': 'source', 'default': 'all'},
             {'name': 'severity', 'help': 'Only lines of this severity, and worse ones.', 'flag': 'min-severity', 'type': 'str', 'choices': ['debug', 'error', 'info', 'warning'], 'former_flag': 'severity', 'default': 'debug'},
             {'name': 'limit', 'help': 'Maximum number of lines.', 'flag': 'limit', 'type': 'int', 'default': 100},
             {'name': 'cursor', 'help': 'Continue with older lines: the `next` of an answer.', 'flag': 'cursor', 'type': 'str', 'default': ''},
@@ -4766,7 +4766,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -4786,7 +4786,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -4894,7 +4894,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -4984,7 +4984,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5091,7 +5091,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5150,7 +5150,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5289,7 +5289,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5390,7 +5390,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5481,7 +5481,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5546,7 +5546,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/quorum',
         'kind': 'query',
         'summary': 'Show whether the cluster has a quorum, and which nodes vote',
-        'doc': 'Without a quorum, changes are not possible, and protected VMs can freeze. This command also works then. It names the frozen VMs of the node, and lists what can be done on the hosts. It shows what the connected node sees; an observer has no connection to other observers. Exit code: 0 with a quorum, 7 without.',
+        'doc': 'Without a quorum, changes are not possible, and protected VMs can freeze. This command works even without a quorum. It names the frozen VMs of the node, and lists what can be done on the hosts. It shows what the connected node sees; an observer has no connection to other observers. Exit code: 0 with a quorum, 7 without.',
         'positionals': [],
         'examples': [
             'girginosvm status --quorum',
@@ -5603,7 +5603,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5667,7 +5667,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5842,7 +5842,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5968,7 +5968,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -5988,7 +5988,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -6136,7 +6136,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -6251,7 +6251,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -6408,7 +6408,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -6432,7 +6432,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -6500,7 +6500,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -6869,7 +6869,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'path', 'help': 'A file or directory of the guest. `\\xNN` is any byte, and `\\\\` a backslash.', 'flag': 'path', 'type': 'str', 'default': ''},
             {'name': 'filesystem', 'help': 'Read only this file system, such as /dev/sdb1. Default: all, as the guest mounts them.', 'flag': 'filesystem', 'type': 'str', 'default': ''},
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 1000},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
         ],
     },
     {
@@ -6887,7 +6887,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -7375,7 +7375,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -7604,7 +7604,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -7831,7 +7831,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -7986,7 +7986,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -8306,7 +8306,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -8394,7 +8394,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},
@@ -8573,7 +8573,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [],
         'fields': [
             {'name': 'limit', 'help': 'Maximum number of rows.', 'flag': 'limit', 'type': 'int', 'default': 50},
-            {'name': 'cursor', 'help': 'Continue after a page: its `next`.', 'flag': 'cursor', 'type': 'str', 'default': ''},
+            {'name': 'cursor', 'help': 'Get the next page: the value `next` of the previous page.', 'flag': 'cursor', 'type': 'str', 'default': ''},
             {'name': 'filter', 'help': 'Conditions, separated by commas: `state=running,name~web,vcpu>=4`.', 'flag': 'filter', 'type': 'str', 'default': ''},
             {'name': 'sort', 'help': 'Field to sort by; `-` before it for descending order.', 'flag': 'sort', 'type': 'str', 'default': ''},
             {'name': 'fields', 'help': 'Only these fields, separated by commas.', 'flag': 'fields', 'type': 'str', 'default': ''},

@@ -145,7 +145,13 @@ class ChunkedQuery(Query, frozen=True, kw_only=True):
     """
 
     after: Annotated[
-        str, field("Continue here: `next` of the previous answer.", flag="cursor", former_flag="after", max_length=200)
+        str,
+        field(
+            "Where to continue: the value `next` of the previous answer.",
+            flag="cursor",
+            former_flag="after",
+            max_length=200,
+        ),
     ] = ""
 
 
@@ -194,7 +200,7 @@ class ListParameters(Request, frozen=True, kw_only=True):
     """Parameters that every list accepts."""
 
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=1000)] = 50
-    cursor: Annotated[str, field("Continue after a page: its `next`.", max_length=4096)] = ""
+    cursor: Annotated[str, field("Get the next page: the value `next` of the previous page.", max_length=4096)] = ""
     filter: Annotated[
         str, field("Conditions, separated by commas: `state=running,name~web,vcpu>=4`.", max_length=1000)
     ] = ""

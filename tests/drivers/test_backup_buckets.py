@@ -149,7 +149,7 @@ def test_service_that_wants_the_bucket_in_the_host_name_is_named_and_works_with_
 def test_endpoint_with_the_bucket_is_refused_with_the_right_one(named: LockedBucket, url: str, more: str):
     service = f"{SERVICE}:{named.port}"
     refusal = refusal_of(named.spec(url=url.format(service)))
-    assert "endpoint contains the bucket" in refusal.detail
+    assert "contains the bucket" in refusal.detail
     assert refusal.hint.endswith(f"--endpoint http://{service}{more}")
     assert named.bucket.files() == {}
     try_out(named.spec(url=f"http://{service}", bucket_in_host=bool(more)))

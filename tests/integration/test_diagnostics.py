@@ -219,4 +219,4 @@ def test_removal_preview_lists_affected_objects(start_node: StartNode) -> None:
         assert "confirm-missing" in stderr
     assert len(n1.call("GET", "/v1/membership")["members"]) == 3
     exit_code, quorum, _ = run_cli(start_node("n9").ready(), "membership", "leave", "--dry-run")
-    assert (exit_code, quorum["refused"]) == (0, "this node is in no cluster with other nodes (alone)")
+    assert (exit_code, quorum["refused"]) == (0, "this node is not in a cluster with other nodes (alone)")

@@ -129,7 +129,7 @@ async def test_check_of_a_directory_names_the_cause(ad: Reader, active_directory
         (f"--bind-dn '' --bind-password '' --base-dn cn=anonymous,{refused}", "allows no anonymous search"),
         ("--ca-cert other.pem", "is not accepted: unable to get local issuer certificate"),
         (f"--server {plain}", "is not accepted: unable to get local issuer certificate"),
-        (f"--server {plain.replace('ldap:', 'ldaps:')}", "does this port begin with TLS?"),
+        (f"--server {plain.replace('ldap:', 'ldaps:')}", "check that this port expects TLS"),
         (f"--server ldaps://127.0.0.1:{free_port()}", "Connection refused"),
     ):
         assert words in await ad.failure_of(f"auth provider set ad {options}", "auth provider test ad")

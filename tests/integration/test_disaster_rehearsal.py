@@ -93,7 +93,7 @@ def test_rehearsal_changes_nothing_at_the_destination_and_can_be_repeated(
     assert ("is a rehearsal of a recovery" in diagnosis, "credentials" in diagnosis) == (True, False)
 
     own = {"file": str(back_up(host)), "key": key, "confirm": True}
-    assert host.call("POST", "/v1/backups/restore", own)["detail"] == "a rehearsal has written this archive"
+    assert host.call("POST", "/v1/backups/restore", own)["detail"] == "this archive was written by a rehearsal cluster"
     assert "originals: web;" in host.call("POST", "/v1/backups/restore", own | {"rehearsal": True})["detail"]
     wait_for_end(host, host.call("DELETE", "/v1/vms/web", {"force": True, "purge": True}))
     assert restore_center(host, key, rehearsal=True)["backup"] == newest_backup(original)

@@ -51,7 +51,7 @@ def test_image_arrives_through_a_redirect_and_its_name_is_taken_then(node, site,
         ("/loop", {}, "redirects too often"),
         ("/redirect?ftp://127.0.0.1/tiny.qcow2", {}, "invalid or not encrypted"),
         ("/cut", {}, "not arrived completely"),
-        ("/tiny.qcow2", {"sha256": "0" * 64}, "another SHA-256 checksum"),
+        ("/tiny.qcow2", {"sha256": "0" * 64}, "is not the expected one"),
         ("/a b", {}, "expected an http(s) URL"),
     ],
 )

@@ -134,7 +134,9 @@ def _decrypt(archive: Path, source: Path, target: Path, keys: Sequence[str]) -> 
         raise Invalid(
             "archive-key-wrong",
             phrase("{name} was encrypted with another recovery key", name=archive.name),
-            hint=phrase("name the file with the recovery key of that time: --key-file FILE"),
+            hint=phrase(
+                "name the file with the recovery key that was in use when the backup was made: --key-file FILE"
+            ),
         ) from error
 
 

@@ -19,6 +19,6 @@ def ascii_domain(text: str) -> str:
     for label in text.split("."):
         if not label.isascii() and label.encode("idna").decode("idna") != unicodedata.normalize("NFC", label.lower()):
             raise ValueError(
-                phrase("a character such as ß could lead to another domain; write the name in its form with xn--")
+                phrase("a character such as ß could lead to another domain; write the name in Punycode (xn--...)")
             )
     return encoded

@@ -54,7 +54,7 @@ def read_certificate(certificates: str, key: str, *, now_ms: int = 0) -> PublicC
     certificate_blocks, key_blocks = _split_blocks(certificates, _unsuitable), _split_blocks(key, _key_error)
     if _count(certificate_blocks, "KEY") and _count(key_blocks, "CERTIFICATE") and not _count(key_blocks, "KEY"):
         raise _key_error(
-            phrase("the files are swapped: the one for the certificate has the key, and the other way round")
+            phrase("the files are swapped: the certificate file has the key, and the key file has the certificate")
         )
     found = _load_certificates([*certificate_blocks, *key_blocks])
     private_key = _load_key(key_blocks if _count(key_blocks, "KEY") else certificate_blocks)
@@ -137,7 +137,7 @@ def _load_key(blocks: Sequence[tuple[str, str]]) -> PrivateKeyTypes:
     if not keys:
         raise _key_error(phrase("there is no private key in PEM format (-----BEGIN PRIVATE KEY-----)"))
     if len(keys) > 1:
-        raise _key_error(phrase("the file has several private keys; give only the one of the certificate"))
+        raise _key_error(phrase("the file has several private keys; give only the key that belongs to the certificate"))
     if "ENCRYPTED" in keys[0]:
         hint = phrase("remove its password first: openssl pkey -in key.pem -out plain.pem")
         raise _key_error(phrase("the private key is encrypted with a password"), hint)

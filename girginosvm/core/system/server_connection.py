@@ -98,7 +98,10 @@ class Connection:
             )
         if isinstance(error, ssl.SSLError):
             return phrase(
-                "TLS with {server} has failed ({reason}); does this port begin with TLS?",
+                (
+                    "TLS with {server} has failed ({reason}); check that this port expects TLS from the "
+                    "start of the connection"
+                ),
                 server=server,
                 reason=error.reason or "EOF",
             )

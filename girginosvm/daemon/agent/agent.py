@@ -193,7 +193,10 @@ class Agent:
         certificates = await self._start_api(components, hub) if has_peers else None
         starts_vms_early = has_peers and not self._config.witness and not import_path.exists()
         if starts_vms_early and await seen.is_database_behind():
-            detail = "the database lacks changes that this node has acted on, so it manages no VM before it has them"
+            detail = (
+                "the database lacks changes that this node has already acted on, so the node manages "
+                "no VMs until its database has caught up"
+            )
             self._log.warning("agent.database-behind", detail=detail)
             starts_vms_early, start_gate(context).is_database_behind = False, True
         self._controllers.start(group, channel_reconcilers(context, components.membership, components.own_host))

@@ -79,7 +79,7 @@ class InitialSync:
         detail = status.snapshot_wait_reason or phrase(
             "this node is copying the cluster's data and cannot answer yet; {reached}", reached=reached
         )
-        hint = phrase("if it takes long, check on another node that this one is a member: girginosvm status")
+        hint = phrase("if the copy takes long, check on another node that this node is a member: girginosvm status")
         if self._previous_archive:
             hint = clauses([hint, phrase("to undo the join, run here: girginosvm cluster leave --confirm")])
         return Unavailable("state-awaited", detail, hint=hint, retry_after_s=2)
@@ -95,7 +95,8 @@ class InitialSync:
             raise SafetyCheckFailed(
                 "confirm-missing",
                 phrase(
-                    "this undoes the join: the node returns to its state from before. The other nodes are not informed"
+                    "this undoes the join: the node returns to the state that it had before the join. The "
+                    "other nodes are not informed"
                 ),
                 hint=phrase("add --confirm; then remove the node from the cluster, on another node"),
             )

@@ -351,7 +351,7 @@ class AuthService:
             raise already_shown(
                 phrase("token {name}", name=request.name),
                 phrase(
-                    "girginosvm token delete {name}; then create a token with another name and a new key",
+                    ("girginosvm token delete {name}; then create a token with another name and a new idempotency key"),
                     name=request.name,
                 ),
             )

@@ -33,7 +33,7 @@ async def check_center_opened(query_database: ReadFn, applied_index: AppliedInde
                     raise Conflict(
                         "center-port",
                         phrase(
-                            "node {name} is a center now, but does not serve it: {reported_problem}",
+                            "node {name} is now a center, but cannot open the center's port: {reported_problem}",
                             name=name,
                             reported_problem=center.reported_problem,
                         ),

@@ -40,7 +40,9 @@ async def download_image(
     upload, sha256 = await _fetch(uploads, request.url, context.settings.allowed_image_sources())
     try:
         if request.sha256 and request.sha256.lower() != sha256:
-            raise download_failed(request.url, phrase("the file has another SHA-256 checksum: {sum}", sum=sha256))
+            raise download_failed(
+                request.url, phrase("the SHA-256 checksum of the file is not the expected one: it is {sum}", sum=sha256)
+            )
         options = UploadImage(name=request.name, firmware=request.firmware, disk=request.disk)
         return await uploads.store(options, actor, upload, idempotency_key="", reason=reason)
     finally:

@@ -81,8 +81,8 @@ class AdmissionHandler:
             raise already_shown(
                 phrase("the join token, valid until {expires_at},", expires_at=expires_at),
                 phrase(
-                    "to create another one, use a new key; to revoke this one: "
-                    "girginosvm cluster token list, then girginosvm cluster token delete ID"
+                    "to create another token, use a new idempotency key; to revoke this token: girginosvm "
+                    "cluster token list, then girginosvm cluster token delete ID"
                 ),
             )
         value = responses.JoinToken(

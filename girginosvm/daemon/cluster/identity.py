@@ -79,7 +79,7 @@ def require_journal(directory: Path, *, journal_exists: bool) -> None:
         raise HostError(
             "journal-lost",
             phrase(
-                "the Raft log of this node is missing: {directory} is empty, and the node had one",
+                ("the Raft log of this node is missing: {directory} is empty, although the node had a log before"),
                 directory=directory / "journal",
             ),
             hint=phrase("the node must join the cluster again as a new member: girginosvm explain journal-lost"),

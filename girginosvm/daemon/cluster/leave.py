@@ -214,7 +214,7 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
     if removed or service.membership_of(reader, member) == "gone":
         return True
     if len(rows) < 2:
-        raise Conflict("alone", phrase("this node is in no cluster with other nodes"))
+        raise Conflict("alone", phrase("this node is not in a cluster with other nodes"))
     if not any(row.id != member and row.id not in plan.draining_members(rows) for row in rows):
         names = ", ".join(row.name for row in rows if row.id != member)
         raise SafetyCheckFailed(

@@ -93,7 +93,9 @@ class RestoreService:
         raise Invalid(
             "archive-key-wrong",
             phrase("this node has no recovery key"),
-            hint=phrase("name the file with the recovery key of that time: --key-file FILE"),
+            hint=phrase(
+                "name the file with the recovery key that was in use when the backup was made: --key-file FILE"
+            ),
         )
 
     async def _report(self, archive: OpenedArchive, cluster: ArchivedCluster, *, rehearsal: bool) -> CenterRestore:
@@ -121,8 +123,8 @@ class RestoreService:
         if cluster.is_rehearsal and not request.rehearsal:
             return SafetyCheckFailed(
                 "backup-other-line",
-                phrase("a rehearsal has written this archive"),
-                hint=phrase("choose an archive of the original, or add --rehearsal"),
+                phrase("this archive was written by a rehearsal cluster"),
+                hint=phrase("choose an archive of the original cluster, or add --rehearsal"),
             )
         if obstacle := await context.read(lambda reader: rehearsal_obstacle(reader, context.node)):
             return SafetyCheckFailed("backup-other-line", obstacle, hint="girginosvm cluster restored")

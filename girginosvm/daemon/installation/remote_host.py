@@ -96,7 +96,7 @@ class RemoteHost:
                 self._pass_on(line, on_line)
                 await process.wait_closed()
             if process.exit_status is None:
-                raise ConnectionError("the host closed it")
+                raise ConnectionError("the host closed the connection")
             return process.exit_status
 
     async def copy_directory(self, source: Path, on_progress: Callable[[int], None]) -> str:

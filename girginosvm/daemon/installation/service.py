@@ -116,7 +116,10 @@ class InstallationService:
                 raise NotFound(
                     "installation-missing",
                     phrase(
-                        "this node knows no installation {installation}; it forgets them when it restarts",
+                        (
+                            "this node does not know the installation {installation}; the list of installations "
+                            "is cleared when the node restarts"
+                        ),
                         installation=request.installation[:64],
                     ),
                     hint=phrase(

@@ -198,7 +198,7 @@ async def connect(
     except asyncssh.HostKeyNotVerifiable as error:  # it changed since it was fetched
         raise SafetyCheckFailed(
             "host-key-changed",
-            phrase("{target} does not have the confirmed SSH host key any more", target=target),
+            phrase("{target} no longer has the confirmed SSH host key", target=target),
             hint=phrase("another host may be answering at this address; check it before you try again"),
         ) from error
     except (asyncssh.PermissionDenied, asyncssh.IllegalUserName) as error:

@@ -314,7 +314,10 @@ class TenantSignIn:
         tenant = call.tenant
         factor = await call.read(lambda reader: records.find_second_factor(reader, tenant.user))
         if factor is None or factor.is_confirmed:
-            raise Conflict("second-factor-missing", phrase("no second factor is being set up; begin again"))
+            raise Conflict(
+                "second-factor-missing",
+                phrase("the setup of a second factor is not in progress; start the setup again"),
+            )
         step = self._matching_step(factor, request.code)
         if step is None:
             raise factors.wrong_code()

@@ -127,7 +127,7 @@ def _with_project(reader: Reader, request: Request, projects: tuple[str, ...]) -
     if text == DEFAULT_PROJECT and len(projects) == 1 and not hasattr(request, "vm"):
         text = projects[0]
     if text == DEFAULT_PROJECT and text not in projects and isinstance(request, _ABOUT_NEW_VM) and projects:
-        detail = phrase("you have several projects, so a new VM needs the name of one")
+        detail = phrase("you have several projects, so you have to name the project of the new VM")
         hint = phrase("add --project with one of these: {names}", names=", ".join(projects))
         raise Forbidden("permission-missing", detail, hint=hint, errors=(field_error("/project", detail),))
     project = find_project(reader, resolve_project(reader, text) or "")

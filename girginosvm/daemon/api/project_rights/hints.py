@@ -28,7 +28,7 @@ def for_team(problem: Problem, actor: Actor, kind: type[Request]) -> Problem:
     """Return the error of a request as a confined actor gets it. The original stays as it is: others may share it."""
     shown = problem_from_body(problem.body())
     if problem.code == "disk-elsewhere" and kind.action.name == "AttachDisk":
-        shown.set_hint(phrase("attach it to a VM on that node; a new one gets there with --node"))
+        shown.set_hint(phrase("attach the disk to a VM on that node; to create a VM there, use --node"))
     elif (hint := advice_for(problem.hint, closed_options(actor), kind.action.cli)) != problem.hint:
         # A translation cannot be cut into clauses.
         shown.hint, shown.hint_message = hint, phrase("ask an administrator")

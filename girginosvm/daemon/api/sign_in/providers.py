@@ -86,7 +86,10 @@ class ProviderSignIn:
         """Raise Forbidden ``role-missing`` unless a group of the user has a role. That also ends earlier sessions."""
         if role_of(provider.settings, identity.groups) is not None or await self._granted_groups(provider, identity):
             return
-        facts = {"groups": ", ".join(identity.groups)[:2000], "why": identity.note or "none of these groups is mapped"}
+        facts = {
+            "groups": ", ".join(identity.groups)[:2000],
+            "why": identity.note or "none of these groups is mapped to a role",
+        }
         self._context.log.warning("sign-in.no-role", provider=provider.name, account=identity.name, **facts)
         command = EndExternalSessions(provider=provider.id, subject=identity.subject)
         await self._context.propose(command, node_actor(address))
@@ -155,7 +158,9 @@ class ProviderSignIn:
             self._context.log.warning("sign-in.provider-failed", provider=provider.name, why=error.reason.text)
             raise Unavailable(
                 "provider-unavailable",
-                phrase("the identity provider {name} cannot be asked; local users can sign in", name=provider.name),
+                phrase(
+                    "the identity provider {name} is not available; local users can still sign in", name=provider.name
+                ),
                 hint=f"girginosvm auth provider test {provider.name}",
             ) from None
         finally:

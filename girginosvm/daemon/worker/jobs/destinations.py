@@ -94,7 +94,10 @@ def _try(job: TryDestination) -> TriedDestination:
         if spec.may_write and not _keeps_files(destination, job.size_bytes):
             reason = phrase("a file that was written there cannot be read back unchanged")
             if _options_without_bucket(spec):  # the server has taken its second mention for a directory
-                reason = phrase("its endpoint contains the bucket {bucket}, so no file is listed", bucket=spec.bucket)
+                reason = phrase(
+                    "the endpoint of the destination contains the bucket {bucket}, so no files can be listed",
+                    bucket=spec.bucket,
+                )
             raise destination_failed(spec.name, reason)
         return TriedDestination(is_shared, _find_marker(destination, spec, creates=job.creates_marker))
 

@@ -14,7 +14,7 @@ Filesystem = Annotated[
     str, field("Read only this file system, such as /dev/sdb1. Default: all, as the guest mounts them.", max_length=300)
 ]
 Limit = Annotated[int, field("Maximum number of rows.", ge=1, le=1000)]
-Cursor = Annotated[str, field("Continue after a page: its `next`.", max_length=4096)]
+Cursor = Annotated[str, field("Get the next page: the value `next` of the previous page.", max_length=4096)]
 
 
 @action(

@@ -62,7 +62,9 @@ def _duration_ms(pointer: str, text: str, shortest_s: int, longest_s: int) -> in
     levels=(3,),
 )
 class AcknowledgeAlert(Command, frozen=True, kw_only=True):
-    """Shows others that you take care of it. The alert stays until its cause is gone, and its end is sent."""
+    """Shows other users that you are working on the problem. The alert stays active until its cause is gone, and the
+    channels are told when it ends.
+    """
 
     alert: AlertRef
     undo: Annotated[bool, field("Take the acknowledgement back.")] = False
@@ -82,7 +84,7 @@ class AcknowledgeAlert(Command, frozen=True, kw_only=True):
     "POST /v1/alert-silences",
     cli="alert silence",
     permission="alert.silence",
-    summary="Send no new alerts of a rule, of an object or at all, for a time",
+    summary="Silence the alerts of a rule or an object, or all alerts, for a time",
     audit="silence alerts for {duration}",
     response=Silence,
     status=201,
@@ -94,8 +96,9 @@ class AcknowledgeAlert(Command, frozen=True, kw_only=True):
     ),
 )
 class SilenceAlerts(Command, frozen=True, kw_only=True):
-    """Silenced alerts are still listed. One that outlasts the silence is sent then. The end of an alert whose start was
-    sent is always sent."""
+    """Silenced alerts are listed, but not sent. An alert that is still active when the silence ends is sent then. If
+    the start of an alert was sent, its end is always sent, too.
+    """
 
     duration: Annotated[
         str, field("How long, such as 2h; at most 90d.", flag="duration", former_flag="for", max_length=32)
@@ -103,9 +106,11 @@ class SilenceAlerts(Command, frozen=True, kw_only=True):
     rule: Annotated[str, field("Only the alerts of this rule.", resource="alert-rule", max_length=63)] = ""
     vm: Annotated[str, field("Only the alerts of this VM.", resource="vm", max_length=127)] = ""
     node: Annotated[
-        str, field("Only those of this node, its pools, disks and VMs.", resource="node", max_length=63)
+        str, field("Only the alerts of this node and of its pools, disks and VMs.", resource="node", max_length=63)
     ] = ""
-    alert: Annotated[str, field("Only the rule and the object of this alert.", resource="alert", max_length=63)] = ""
+    alert: Annotated[
+        str, field("Only alerts with the same rule and object as this alert.", resource="alert", max_length=63)
+    ] = ""
     all: Annotated[bool, field("All alerts.")] = False
 
     def apply(self, tx: Tx) -> Silence:
@@ -157,11 +162,9 @@ def _what(silence: StoredSilence) -> str:
     levels=(3,),
 )
 class EndSilence(Command, frozen=True, kw_only=True):
-    """The alerts that it has held back are sent, if they still last."""
+    """Alerts that the silence has suppressed are sent now, if they are still active."""
 
-    silence: Annotated[
-        str, field("ID of the silence, as `alert silence list` has it.", resource="silence", max_length=63)
-    ]
+    silence: Annotated[str, field("ID of the silence, from `alert silence list`.", resource="silence", max_length=63)]
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = tx.load_one(StoredSilence, "SELECT * FROM alert_silence WHERE id = ?", (self.silence,))
@@ -191,13 +194,13 @@ class ChangeAlertRule(Command, frozen=True, kw_only=True):
     """Switching a rule off ends its alerts."""
 
     rule: Annotated[str, field("Name of the rule.", resource="alert-rule", min_length=1, max_length=63)]
-    enabled: Annotated[bool | None, field("Whether it raises alerts.")] = None
+    enabled: Annotated[bool | None, field("Whether the rule raises alerts.")] = None
     delay: Annotated[str, field("How long the cause must last, such as 5m; at most 30d.", max_length=32)] = ""
     severity: Annotated[Severity | None, field("Severity of its alerts.")] = None
-    reset: Annotated[bool, field("Return to the defaults first.")] = False
+    reset: Annotated[bool, field("Reset the rule to its defaults before the other options apply.")] = False
     threshold: Annotated[
         Annotated[int, msgspec.Meta(ge=1, le=100)] | None,
-        field("For a rule about load: the percentage at which it begins.", since=2),
+        field("For a rule about load: the percentage at which an alert is raised.", since=2),
     ] = None
     tag: Annotated[
         Annotated[str, msgspec.Meta(max_length=40)] | None,

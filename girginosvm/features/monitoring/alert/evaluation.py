@@ -68,7 +68,7 @@ def _within_limit(rule: Rule, found: list[Cause], rows: dict[str, StoredAlert]) 
     causes |= {cause.object: cause for cause in new[:room]}
     if others := new[room:]:
         message = phrase(
-            "{description}; further objects ({count}): {names}",
+            "{description}; also affected ({count}): {names}",
             description=rule.description,
             count=len(others),
             names=first_names(cause.name for cause in others),

@@ -29,7 +29,9 @@ from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 
-AlertRef = Annotated[str, field("ID of the alert, or its beginning.", resource="alert", min_length=1, max_length=63)]
+AlertRef = Annotated[
+    str, field("ID of the alert, or the first characters of the ID.", resource="alert", min_length=1, max_length=63)
+]
 STARTED_ALERTS: Final = "SELECT id, object_name AS name FROM alert WHERE started_ms > 0"
 
 _SQL: Final = f"""SELECT *, CASE WHEN ended_ms THEN 'ended' WHEN is_hidden THEN 'hidden'
@@ -156,7 +158,7 @@ class ShowAlert(Query, frozen=True, kw_only=True):
     response=AlertRules,
 )
 class ListAlertRules(Query, frozen=True, kw_only=True):
-    """Each with its delay, its severity, and the number of its active alerts."""
+    """Shows the delay, the severity and the number of active alerts of each rule."""
 
     def fetch(self, reader: Reader) -> AlertRules:
         counts = reader.mapping(

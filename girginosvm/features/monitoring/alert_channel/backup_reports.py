@@ -41,8 +41,9 @@ def _invalid(pointer: str, detail: Message) -> Invalid:
     ),
 )
 class SetBackupReport(Command, frozen=True, kw_only=True):
-    """It is sent also if all is well, or if nothing was backed up. So a day without it means that something is wrong.
-    Choose a time after the end of your backup windows."""
+    """The report is sent even if all is well, or if nothing was backed up. So a day without a report means that
+    something is wrong. Choose a time after the end of your backup windows.
+    """
 
     channel: ChannelRef
     at: Annotated[str, field("The time of day in UTC, or off.", max_length=40)] = "07:00"

@@ -97,7 +97,7 @@ class StoreAlertChannel(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class RemoveAlertChannel(Command, frozen=True, kw_only=True):
-    """Messages that wait for it are not sent any more."""
+    """Messages that are still queued for the channel are not sent."""
 
     channel: ChannelRef
 

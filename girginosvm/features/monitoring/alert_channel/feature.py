@@ -46,6 +46,8 @@ MANIFEST: Final = Feature(
         "channel.report-ended": "alert channel {name} no longer gets the report on backups",
         "channel.failed": "alert channel {name} does not work: {why}",
         "channel.recovered": "alert channel {name} works again",
-        "channel.gave-up": "a message for alert channel {name} was given up ({title}): {why}",
+        "channel.gave-up": (
+            "a message for alert channel {name} could not be delivered, and was dropped ({title}): {why}"
+        ),
     },
 )

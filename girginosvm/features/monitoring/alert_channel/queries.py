@@ -87,7 +87,7 @@ def _to_delivery(row: StoredDelivery) -> AlertDelivery:
     response=AlertChannels,
 )
 class ListAlertChannels(ListQuery, frozen=True, kw_only=True):
-    """Each with its last delivery and its last error."""
+    """Shows the last delivery and the last error of each channel."""
 
     def fetch(self, reader: Reader) -> AlertChannels:
         request = msgspec.structs.replace(self, sort=self.sort or "name")
@@ -120,8 +120,9 @@ class ShowAlertChannel(Query, frozen=True, kw_only=True):
     response=AlertDeliveries,
 )
 class ListAlertDeliveries(ListQuery, frozen=True, kw_only=True):
-    """Those that wait, and the last 100 that have ended. Tests, heartbeats and messages about a lost quorum are not
-    among them."""
+    """Lists the queued messages, and the last 100 that were delivered or dropped. Tests, heartbeats and messages about
+    a lost quorum are not listed.
+    """
 
     channel: ChannelRef
 

@@ -24,7 +24,7 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
     min_severity: Annotated[Severity | None, field("Send only alerts of at least this severity.")] = None
     label: Annotated[
         Annotated[str, field("", max_length=60)] | None,
-        field("What messages call this cluster; default: `cluster of` and its center or its oldest node."),
+        field("Name of this cluster in messages; default: `cluster of` and the name of its center or oldest node."),
     ] = None
     to: Annotated[_Recipients | None, field("email: addresses of the recipients.", separated=True)] = None
     sender: Annotated[_Line | None, field("email: address of the sender.", flag="from")] = None
@@ -75,11 +75,12 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
     ),
 )
 class AddAlertChannel(ChannelFields, frozen=True, kw_only=True):
-    """It gets the alerts that begin or end from now on. A heartbeat gets none: its URL is called each minute while the
-    cluster has a quorum. `alert channel test` shows whether the channel works."""
+    """The channel gets the alerts that begin or end from now on. A heartbeat channel gets no alerts: its URL is called
+    each minute while the cluster has a quorum. `alert channel test` shows whether the channel works.
+    """
 
     name: Name
-    kind: Annotated[ChannelKind, field("How it is reached.")]
+    kind: Annotated[ChannelKind, field("Kind of the channel.")]
 
 
 @action(
@@ -91,7 +92,9 @@ class AddAlertChannel(ChannelFields, frozen=True, kw_only=True):
     examples=("girginosvm alert channel set ops --to ops@example.com,night@example.com",),
 )
 class SetAlertChannel(ChannelFields, frozen=True, kw_only=True):
-    """What you leave out stays, and an empty value removes a setting. Messages that wait are tried again at once."""
+    """Settings that you leave out do not change, and an empty value removes a setting. Queued messages are tried again
+    at once.
+    """
 
     channel: ChannelRef
     name: Annotated[Name | None, field("New name.")] = None
@@ -105,7 +108,9 @@ class SetAlertChannel(ChannelFields, frozen=True, kw_only=True):
     response=CheckedAlertChannel,
 )
 class CheckAlertChannel(AgentRequest, frozen=True, kw_only=True):
-    """Each voting node may have to send alerts. The test fails if one of them cannot, and names the reason of each."""
+    """Any voting node may have to send alerts. The test fails if a node cannot send, and gives the reason for each such
+    node.
+    """
 
     channel: ChannelRef
 

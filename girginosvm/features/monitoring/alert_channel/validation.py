@@ -57,12 +57,12 @@ def with_changes(old: OpenChannel, given: Mapping[str, Any]) -> OpenChannel:
     kind = old.settings.kind
     for name, value in given.items():
         if value and name not in FIELDS[kind]:
-            raise _invalid(name, phrase("a channel of the kind {kind} does not have it", kind=kind))
+            raise _invalid(name, phrase("a channel of the kind {kind} does not have this setting", kind=kind))
     changes = {name: _parse(name, value) for name, value in given.items() if name in FIELDS[kind]}
     values = dict.fromkeys(_SECRETS, "") | msgspec.structs.asdict(old.settings) | old.secrets | changes
     for name in _NEEDED[kind]:
         if not values[name]:
-            raise _invalid(name, phrase("a channel of the kind {kind} needs it", kind=kind))
+            raise _invalid(name, phrase("a channel of the kind {kind} needs this setting", kind=kind))
     values |= (_complete_mail if kind == "email" else _complete_http)(old.settings, values, changes)
     # Nobody can read a stored secret, so nobody may have it sent to a server of their choice either.
     if (values["host"], values["origin"]) != (old.settings.host, old.settings.origin):

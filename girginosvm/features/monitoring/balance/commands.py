@@ -33,8 +33,9 @@ from girginosvm.state.tx import Tx
     ),
 )
 class SetBalance(Command, frozen=True, kw_only=True):
-    """With `--auto` the cluster makes a plan every minute, and applies it. Settings that are not named stay as they
-    are. Balancing never moves a VM with the tag no-balance."""
+    """With `--auto` the cluster makes a plan every minute, and applies it. Settings that you leave out do not change.
+    Balancing never moves a VM with the tag no-balance.
+    """
 
     auto: Annotated[bool | None, field("Move VMs without being asked.")] = None
     hours: Annotated[
@@ -46,10 +47,11 @@ class SetBalance(Command, frozen=True, kw_only=True):
         ),
     ] = None
     time_zone: Annotated[
-        str, field("Time zone of the hours, such as Europe/Istanbul. At first UTC.", max_length=200)
+        str, field("Time zone of the hours, such as Europe/Istanbul. Initially UTC.", max_length=200)
     ] = ""
     minutes: Annotated[
-        Annotated[int, field("", ge=1, le=10)] | None, field("How long a shortage has to last. At first 5.")
+        Annotated[int, field("", ge=1, le=10)] | None,
+        field("Minutes for which a node has to be overloaded before VMs move. Initially 5."),
     ] = None
     place_by_load: Annotated[bool | None, field("Let new VMs avoid busy nodes. On in new clusters.")] = None
 
@@ -102,14 +104,14 @@ def _checked_zone(text: str) -> str:
     "POST /v1/balance/cancel",
     cli="balance cancel",
     permission="balance.apply",
-    summary="Drop the moves of balancing that have not begun",
+    summary="Cancel the moves of balancing that have not begun",
     audit="cancel the waiting moves of balancing",
     response=dict[str, int],
     levels=(4,),
     examples=("girginosvm cluster balance cancel",),
 )
 class CancelBalance(Command, frozen=True, kw_only=True):
-    """Their VMs are left out of all plans for an hour. `vm migrate --cancel` ends a migration that runs."""
+    """These VMs are left out of all plans for an hour. `vm migrate --cancel` cancels a running migration."""
 
     def apply(self, tx: Tx) -> dict[str, int]:
         moves = waiting_moves(tx, tx.log_time_ms)

@@ -27,7 +27,7 @@ _CHECK_INTERVAL_S: Final = 5.0
 def _reason_to_drop(move: PlannedMove, source: NodeFigures, target: NodeFigures) -> Message | None:
     gauge = source.cpu if move.cause == "cpu" else source.memory
     if move.cause != "rule" and (gauge.used < gauge.limit or gauge.latest <= gauge.goal):
-        return phrase("the shortage has ended")
+        return phrase("the node is no longer overloaded")
     cpu, memory = (sum(source.vms.get(vm, (0, 0))[n] for vm in move.vm_ids) for n in (0, 1))
     if target.cpu.latest + cpu >= target.cpu.limit or target.memory.latest + memory >= target.memory.limit:
         return phrase("node {node} can no longer take the load", node=move.target.name)

@@ -77,7 +77,7 @@ class _Planner:
     def mend(self, rule: Rule) -> None:
         """Move VMs of a rule, the cheapest first, until it holds."""
         book, staying = self._book, []
-        reason = phrase("broken placement rule {rule}", rule=rule.name)
+        reason = phrase("violation of placement rule {rule}", rule=rule.name)
         misplaced = set(book.misplaced(rule))
         vms = rule.vms if rule.kind == "together" else sorted(misplaced)
         units = self._distinct(self._inventory.units_on(book.members[vm].node).get(vm) for vm in vms)
@@ -104,7 +104,7 @@ class _Planner:
                 staying.append((unit, why))
         if _gauge(host, resource).used >= gauge.limit:
             if self._may_go_on():
-                idle = phrase("it needs too little for a move to help")
+                idle = phrase("its load is too small for a move to help")
                 staying += [(unit, unit.obstacle or unit.load_obstacle or idle) for unit in units]
             staying.sort(key=lambda each: -_relief(each[0], resource))
             self.unsolved.append(Unsolved(host.id, _shortage(host, resource), staying))
@@ -127,8 +127,8 @@ class _Planner:
                 return phrase("its standby node has no room, or a rule forbids swapping its two nodes")
             against = self._book.objections(unit.vms[0]).values()
             if others := sorted({each.rule.name for each in against if each.forbids and each.rule} - {rule.name}):
-                return phrase("no node with room for it also suits the rules {rules}", rules=", ".join(others))
-            return phrase("no node that suits its rules can take its load and its memory now")
+                return phrase("no node that has room for the VM satisfies the rules {rules}", rules=", ".join(others))
+            return phrase("no node that satisfies the VM's rules has enough free processor time and memory now")
         targets.sort(key=lambda node: (len(effects[node].broken), len(effects[node].endangered)))
         return self._move(unit, targets, "rule", reason)
 
@@ -150,8 +150,8 @@ class _Planner:
         if forbidding:
             return phrase("a move would go against placement rule {rule}", rule=forbidding[0].name)
         if unit.is_replicated:
-            return phrase("it can move only to its standby node, which cannot take its load and its memory now")
-        return phrase("no other node can take its load and its memory now")
+            return phrase("it can move only to its standby node, which lacks free processor time or memory now")
+        return phrase("no other node has enough free processor time and memory now")
 
     def _targets(self, unit: Unit, *, is_pressing: bool) -> list[str]:
         """Return the nodes with room for a unit, beginning with the one whose load would be the lowest."""

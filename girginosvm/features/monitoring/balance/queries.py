@@ -57,14 +57,15 @@ class ShowRecentLoad(AgentRequest, frozen=True, kw_only=True):
     "GET /v1/balance/plan",
     cli="balance plan",
     permission="balance.read",
-    summary="Show which moves would end a shortage or mend a rule",
+    summary="Show which moves would relieve a node or repair a rule violation",
     response=BalancePlan,
     examples=("girginosvm cluster balance status --plan",),
 )
 class ShowBalancePlan(AgentRequest, frozen=True, kw_only=True):
-    """Each move has its reason, the bytes to copy, and the load of both nodes before and after it. VMs move only away
-    from a node that has been short of processor time or memory for minutes, or because a placement rule is broken.
-    Nothing is changed."""
+    """Shows for each move its reason, the bytes to copy, and the load of both nodes before and after the move. A VM
+    moves only if the processors or the memory of its node have been overloaded for minutes, or if a placement rule is
+    violated. Nothing is changed.
+    """
 
 
 @action(
@@ -96,7 +97,7 @@ class ApplyBalance(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm cluster balance status",),
 )
 class ShowBalance(Query, frozen=True, kw_only=True):
-    """The moves that wait or run, and the past ones, each with its reason and its result."""
+    """Lists the waiting, running and past moves, each with its reason and its result."""
 
     etag_rows = (("balance_policy", "one"),)
     count: Annotated[int, field("How many moves to show.", flag="limit", former_flag="count", ge=1, le=1000)] = 40

@@ -149,4 +149,4 @@ def _summary(plan: Plan, nodes: list[BalanceNode]) -> Message:
         return phrase("No move can help at present.")
     if count := sum(node.state in ("settling", "unknown") for node in nodes):
         return phrase("Nothing moves for now. Nodes whose load cannot be judged yet: {count}", count=count)
-    return phrase("No node is short of processor time or memory, and no placement rule is broken.")
+    return phrase("No node is overloaded, and no placement rule is violated.")

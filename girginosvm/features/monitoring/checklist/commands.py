@@ -27,8 +27,9 @@ _Line = Annotated[LineName, field("The line, as `status --checklist` names it.")
     examples=('girginosvm cluster checklist dismiss alerts --why "Prometheus alerts us"',),
 )
 class DismissChecklistLine(Command, frozen=True, kw_only=True):
-    """The line no longer counts as open, and shows who has dismissed it and why. Give the reason with `--why`, or in
-    the header `X-Why`. Alerts and the other checks of `doctor` stay as they are."""
+    """The line is no longer open, and shows who has dismissed it and why. Give the reason with `--why`, or in the
+    header `X-Why`. Alerts and the other checks of `doctor` are not affected.
+    """
 
     line: _Line
 

@@ -18,6 +18,6 @@ MANIFEST: Final = Feature(
     admin_permissions=("checklist.change",),
     event_messages={
         "checklist.dismissed": "line {line} of the checklist was dismissed",
-        "checklist.restored": "line {line} of the checklist counts again",
+        "checklist.restored": "line {line} of the checklist is no longer dismissed",
     },
 )

@@ -9,7 +9,7 @@ from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine, LineName, LineState
 
 TEXTS: Final = {
-    "cut-off": "this node has no quorum, so it cannot tell",
+    "cut-off": "this node has no quorum, so the state is unknown",
     "unread": "this node could not read the checklist from its database",
     "image.none": "there is no image yet, and VMs are created from images",
     "image.pulling": "image {name} is being downloaded",
@@ -45,8 +45,9 @@ TEXTS: Final = {
     "center-backup.none": "the database of the cluster has no recent backup outside the hosts",
     "center-backup.running": "the database of the cluster is being backed up",
     "center-backup.ok": "the database of the cluster has a recent backup at {name}",
-    "recovery-key.unconfirmed": "nobody has confirmed a copy of the key; without one, backups are lost with the "
-    "cluster",
+    "recovery-key.unconfirmed": (
+        "no copy of the recovery key is confirmed; without a copy, backups cannot be read if the cluster is lost"
+    ),
     "recovery-key.waiting": "a new key waits for its confirmation",
     "recovery-key.known": "removed nodes know the key: {names}",
     "recovery-key.ok": "a copy of the current key is confirmed",
@@ -56,14 +57,14 @@ TEXTS: Final = {
     "restore-test.failed": "the last restore test of {count|VM {name}|{count} VMs, such as {name},} has failed",
     "restore-test.unconfirmed": "the backup of {name} was restored and started, but no guest agent has answered",
     "restore-test.ok": "a backup of {name} has passed a restore test in the last {days} days",
-    "alerts.none": "no channel gets alerts, so nobody is told of a failure",
+    "alerts.none": "no channel gets alerts, so you are not told of a failure",
     "alerts.rehearsal": "this cluster is a rehearsal, and sends no alerts",
     "alerts.failing": "channel {name} is failing",
     "alerts.failing.unnamed": "a channel is failing",
     "alerts.untested": "channel {name} has delivered nothing with its present settings",
     "alerts.untested.unnamed": "no channel has delivered anything with its present settings",
-    "alerts.rule-off": "the rule {name} is off, so nobody is told when a node fails",
-    "alerts.silenced": "a silence holds all alerts back",
+    "alerts.rule-off": "the rule {name} is off, so you are not told when a node fails",
+    "alerts.silenced": "all alerts are silenced",
     "alerts.ok": "channel {name} has accepted its last message",
     "alerts.ok.unnamed": "a channel has accepted its last message",
     "failover.few-nodes": "failover needs three nodes, one of which can be a witness; with fewer, the VMs of a failed "
@@ -93,7 +94,9 @@ TEXTS: Final = {
     "acceptance-test.ok": "the cluster has passed the acceptance test, and its hosts have not changed since",
     "deletion-delay.off": "a deleted backup cannot be brought back",
     "key-rotation.off": "a rotated key is used before anyone has confirmed a copy of it",
-    "strict-contracts.off": "contracts are not strict, so the snapshots of one tenant's VM can book a whole pool",
+    "strict-contracts.off": (
+        "strict contracts are off, so the snapshots of one tenant's VM can reserve all the space of a pool"
+    ),
     "default-quota.off": "new customers get no quota",
     **{f"{name}.off": safeguard.risk for name, safeguard in SAFEGUARDS.items()},
 }

@@ -31,7 +31,7 @@ MESSAGES: Final = {
     "through it. If all of them were replaced while it was off, it has to join the cluster again",
     "quorum.only-here": "this node is the only voting node: changes are possible while it runs",
     "quorum.only": "{leader} is the only voting node: changes are possible while it runs",
-    "quorum.from-afar": "{leader} leads and has a quorum; this node reaches {here} of {voters} voting nodes",
+    "quorum.from-afar": ("{leader} is the leader and has a quorum; this node reaches {here} of {voters} voting nodes"),
     "quorum.leads": "{leader} leads, and {here} of {voters} voting nodes are reachable: {spare} of them may fail",
     "quorum.leads-two": "{leader} leads, and both voting nodes are reachable: if one fails, no changes are possible. "
     "To tolerate a failure, add a third node or a witness (girginosvm cluster join --witness)",
@@ -43,10 +43,10 @@ MESSAGES: Final = {
     "apply to replicated or shared disks, or while the database of this node is behind",
     "vms.waiting": "waiting for a quorum on this host: {names}. They may have been recovered or moved to another node "
     "meanwhile, and start by themselves when the quorum is back",
-    "vms.unknown": "this host does not say what state its VMs are in ({why}); unknown: {names}",
+    "vms.unknown": "cannot read the state of the VMs on this host ({why}); unknown: {names}",
     "vms.running": "VMs that run on this host and are not frozen: {running} of {count}. The state of VMs on other "
     "nodes is not known",
-    "stored.outdated": "not known while this node has only stored data: {names}",
+    "stored.outdated": "unknown, because the data of this node may be out of date: {names}",
     "agent.away": "{why}",
     "raft.away": "{why}",
     "raft.removed": "{why}",
@@ -62,7 +62,7 @@ MESSAGES: Final = {
     "journal.slow": "slow disk: one of the last 64 writes took {ms} ms",
     "journal.large": "the Raft log has grown to {size}: it is not compacted",
     "journal.cut": "an incomplete write of {bytes} bytes was removed at the last start; no confirmed change was lost",
-    "journal.ok": "{size} in files: {files}; the slowest of the last 64 writes took {ms} ms",
+    "journal.ok": "size: {size}, files: {files}; the slowest of the last 64 writes took {ms} ms",
     "database.fault": "the database is damaged: {why}",
     "database.wal": "the write-ahead log has grown to {size}: something blocks its checkpoint",
     "database.unfinished": "{size}, no errors found; {why}",
@@ -100,17 +100,19 @@ MESSAGES: Final = {
     "key.old": "keys of removed nodes are still accepted ({names}): {waits} has not received the new keys yet",
     "center-backup.none": "the center has no backup",
     "center-backup.old": "the newest backup of the center is {days} days old",
-    "center-backup.age": "the newest one is {hours} h old",
+    "center-backup.age": "the newest backup is {hours} h old",
     "channels.ok": "channels that alerts are sent to: {count}",
     "channels.none": "there is no channel, so alerts are not sent",
     "channels.failing": "channel {name} has not worked for {minutes} min",
     "recovery-key.unconfirmed": "no copy of the recovery key is confirmed; without one, no backup can be restored "
     "after the cluster is lost",
     "recovery-key.known": "removed nodes still have the recovery key: {names}",
-    "recovery-key.ok": "a copy of it is confirmed",
-    "recovery-key.waiting": "a new recovery key waits for its confirmation; until then, backups use the former one",
-    "recovery-key.at-once": "a copy of it is confirmed, but a rotated key would be used before that; to change it: "
-    "girginosvm backup key set --confirm-first",
+    "recovery-key.ok": "a copy of the key is confirmed",
+    "recovery-key.waiting": "a new recovery key is not confirmed yet; until it is, backups use the former key",
+    "recovery-key.at-once": (
+        "a copy of the key is confirmed, but after a rotation the new key would be used "
+        "before its confirmation; to prevent that: girginosvm backup key set --confirm-first"
+    ),
     "key.age": "last changed {days} days ago",
     "clock.ok": "the clocks of all other nodes ({count}) differ by less than {seconds} s",
     "clock.log": "the cluster's time is {minutes} min ahead of this node's clock. Either this clock is slow, or a "
@@ -145,11 +147,15 @@ MESSAGES: Final = {
     "replication.next-boot": "after the next reboot, this node could not use its replicated disks: {why}",
     "replication.separated": "the copies of the disks of these VMs are not known to be equal: {names}; another node "
     "may lack their last writes",
-    "encryption.ok": "clear text is dropped; working tunnels to other nodes: {count}. Red Hat calls WireGuard a "
-    "technology preview, and FIPS mode has none",
+    "encryption.ok": (
+        "unencrypted traffic is dropped; working tunnels to other nodes: {count}. Red Hat "
+        "calls WireGuard a technology preview, and it is not available in FIPS mode"
+    ),
     "encryption.faulty": "the encryption of replicated disks, VPCs and forwarded ports is faulty: {why}",
     "encryption.unproven": "it is not proven that the encryption between nodes works: {why}",
-    "replication-network.missing": "this host does not have its replication_address {address}, so that is not used",
+    "replication-network.missing": (
+        "the replication_address {address} is not an address of this host, so the setting is ignored"
+    ),
     "replication-network.partial": "these nodes have no replication_address of the same IP version, so disks are "
     "replicated to them over the other network: {names}",
     "replication-network.ok": "disks are replicated from the address {address}",
@@ -167,13 +173,20 @@ MESSAGES: Final = {
     "restore-test.failed": "the last restore test of these VMs has failed: {names}",
     "restore-test.waits": "the restore test of these VMs cannot begin: {names}",
     "racks.shared": "VMs that would lose both of their copies with {name}: {count} ({names})",
-    "racks.ok": "no VM has both of its copies behind one rack, switch or power strip",
-    "probes.off": "fast failover is off, so the VMs of a failed host start only after stale_after",
-    "probes.silent": "these nodes answer no probes, which can delay a failover until stale_after: {names}",
+    "racks.ok": "no VM has two copies that depend on the same rack, switch or power strip",
+    "probes.off": (
+        "fast failover is off, so the VMs of a failed host start only after the time in the setting stale_after"
+    ),
+    "probes.silent": (
+        "these nodes do not answer probes, which can delay a failover by up to the time in "
+        "the setting stale_after: {names}"
+    ),
     "probes.gap": "node {name} did not answer for {gap_ms} ms in the last 24 hours, so a host counts as failed only "
     "after {ms} ms",
     "probes.lacp": "a host counts as failed after {ms} ms, but these bonds can take 3 s to change their link: {names}",
-    "probes.virtual": "a host counts as failed after {ms} ms; this one is a VM, and may be paused for longer",
+    "probes.virtual": (
+        "a host counts as failed after {ms} ms, but this host is itself a VM, and may be paused for longer"
+    ),
     "probes.ok": "a host counts as failed after {ms} ms without an answer",
     "files.ok": "the installed files are those of the release",
     "files.differ": "installed files are changed or missing: {count}, such as {names}",
@@ -182,27 +195,31 @@ MESSAGES: Final = {
     "files.old": "the installed files have not been checked for {minutes} minutes",
     "failover.ok": "VMs that are protected against the failure of their host: {count}",
     "disks.problem": "{why}",
-    "disks.ok": "{count} of {all} disks are known to be in order",
+    "disks.ok": "{count} of {all} disks are known to be healthy",
     "pool.problem": "pool {name}: {why}",
     "database.large-user-data": "the user-data of these VMs expands to more than 96 KiB; it stays in use: {names}",
     "pool.full": "pool {name} is full: {free} of {all} free",
     "pool.reserve": "pool {name}: {free} of {all} free, less than the reserve of {percent} %",
     "pool.shared": "other nodes use the directory {path}, too: {names}. Nodes cannot share it; the copies of a "
     "replicated disk would be one file",
-    "pool.no-rule": "the udev rule of girginosvm is missing, so this host takes the RAID arrays and volume groups in "
-    "the disks of VMs for its own",
+    "pool.no-rule": (
+        "the udev rule of girginosvm is missing, so this host treats RAID arrays and volume "
+        "groups inside the disks of VMs as its own"
+    ),
     "pool.held": "this host has built devices on the disks of VMs, such as {disk}: {names}",
     "pool.waiting": "VMs that wait for pool {name}: {count} ({names})",
-    "pool.fencing": "VMs that wait for their fence in pool {name}: {count} ({names})",
+    "pool.fencing": "VMs in pool {name} that wait until their former node is fenced: {count} ({names})",
     "pool.no-writes": "pool {name} is full, and takes no writes",
     "pool.ceph": "pool {name}: Ceph reports: {why}",
     "pool.clients": "unknown clients that have a disk of pool {name} open: {count}",
     "pool.orphans": "disks in pool {name} that belong to no VM: {count}",
-    "pool.fence-failed": "the fence of pool {name} has failed its trial, so its VMs have no failover: {why}",
-    "pool.fence-untried": "the fence of pool {name} was not tried by two nodes, so its VMs have no failover",
-    "pool.fence-slow": "the fence of pool {name} has passed its last trial in {ms} ms; for faster failovers: "
-    "ceph config set mon paxos_propose_interval 0.1",
-    "pool.fence-ok": "the fence of pool {name} has passed its last trial",
+    "pool.fence-failed": "pool {name} has failed its fencing test, so its VMs cannot fail over: {why}",
+    "pool.fence-untried": "fencing in pool {name} has not been tested by two nodes, so its VMs cannot fail over",
+    "pool.fence-slow": (
+        "pool {name} has passed its last fencing test in {ms} ms; for faster failovers: ceph "
+        "config set mon paxos_propose_interval 0.1"
+    ),
+    "pool.fence-ok": "pool {name} has passed its last fencing test",
     "pool.ok": "pool {name}: {free} of {all} free",
     "network.ok": "all networks are set up on this node",
     "network.no-dns": "network {name} has only IPv6, and this node knows no name server with IPv6 for its guests",
@@ -210,7 +227,7 @@ MESSAGES: Final = {
     "outside it",
     "network.two-tags": "the VLAN of network {name} is inside of the host's own VLAN on {device}, so its frames have "
     "two tags",
-    "network.lease": "the address {address} of this node is a lease, but it must never change",
+    "network.lease": "the address {address} of this node is a DHCP lease, but it must never change",
     "network.problem": "network {name} is not set up on this node: {why}",
     "network.large-firewall": "the firewalls of these VMs are over the limit, and cannot grow: {names}; "
     "the largest has {size} addresses and ports",
@@ -223,7 +240,7 @@ MESSAGES: Final = {
     "ports.ok": "open: {ports}",
     "operations.late": "{count} running for more than {limit} minutes; the oldest is {kind} of {name}, running for "
     "{minutes} minutes: {why}",
-    "operations.ok": "{count} running, none for long",
+    "operations.ok": "{count} running, and none is taking unusually long",
     "nodes.silent": "unreachable, or no report for more than three minutes: {names}",
     "nodes.silent-vms": "unreachable, or no report for more than three minutes: {names}; VMs there: {vms}. Their state "
     "is unknown. Only protected VMs are started on another node",
@@ -234,8 +251,10 @@ MESSAGES: Final = {
     "policies.center": "backup policy {policy} has no recent backup of the center",
     "policies.away": "{state}; a backup policy uses it",
     "policies.ok": "no backup of a policy is overdue",
-    "policies.own-disk": "the backups of policy {policy} are lost with their host: destination {destination} is on its "
-    "own disk",
+    "policies.own-disk": (
+        "the backups of policy {policy} would be lost with their host: destination "
+        "{destination} is on a local disk of that host"
+    ),
     "tokens.endless": "API tokens without an expiry date, older than six months: {names}",
     "tokens.weak": "the administrator token in the settings is not safe: {why}",
     "tokens.ok": "no old API tokens without an expiry date",
@@ -248,7 +267,7 @@ MESSAGES: Final = {
 
 # Mostly commands, so that little has to be translated.
 ADVICE: Final = {
-    "center-backup": "make one now, and see the reason if that fails: girginosvm cluster backup run",
+    "center-backup": "make a backup now, which shows the reason if it fails: girginosvm cluster backup run",
     "agent": "systemctl status girginosvm girginosvm-raft; journalctl -u girginosvm -u girginosvm-raft",
     "raft": "journalctl -u girginosvm-raft -n 50",
     "raft.removed": "girginosvm explain member-gone; to keep its VMs managed: girginosvm cluster join --center URL "
@@ -265,7 +284,7 @@ ADVICE: Final = {
     "vms.unknown": "virsh list --all; journalctl -u girginosvm -n 50",
     "raft.stands": "girginosvm status --quorum",
     "raft.unreached": "on these nodes: systemctl status girginosvm-raft",
-    "raft.late": "run the check again; if it stays, ping the leader's address",
+    "raft.late": "run the check again; if the problem remains, ping the leader's address",
     "raft.closed": "on these nodes: systemctl status girginosvm; also check the firewall between the nodes",
     "lag": "run the check again: the number should fall",
     "journal.trouble": "dmesg | tail; df -h /var/lib/girginosvm",
@@ -273,11 +292,15 @@ ADVICE: Final = {
     "journal.large": "journalctl -u girginosvm-raft | grep journal.not-compacted",
     "database.damaged": "girginosvm explain database-damaged",
     "database.wal": "systemctl restart girginosvm",
-    "comparison.late": "wait for the next comparison; if this stays: journalctl -u girginosvm-raft -g comparison",
+    "comparison.late": (
+        "wait for the next comparison; if the problem remains: journalctl -u girginosvm-raft -g comparison"
+    ),
     "comparison.others": "on these nodes: girginosvm doctor",
     "comparison.replace": "girginosvm cluster replace-database",
-    "comparison.decide": "decide which node is right; on each other one: girginosvm cluster replace-database "
-    "--from-node NODE",
+    "comparison.decide": (
+        "decide which node has the correct database; then run on each other node: girginosvm "
+        "cluster replace-database --from-node NODE"
+    ),
     "history": "girginosvm event verify",
     "disk": "df -h {place}; df -i {place}",
     "certificate.file": "ls -l {path}",
@@ -333,16 +356,23 @@ ADVICE: Final = {
     "pool.check": "girginosvm storage pool check {name}",
     "pool.fencing": "girginosvm status --incident; girginosvm storage pool check {name}",
     "pool.ceph": "on a host of Ceph: ceph health detail",
-    "pool.shared": "give each node a directory of its own, and mount that one at {path}; or move the disks to a pool "
-    "made with: girginosvm storage pool create NAME --nfs SERVER:/EXPORT",
+    "pool.shared": (
+        "give each node its own directory, mounted at {path}; or move the disks to a pool "
+        "made with: girginosvm storage pool create NAME --nfs SERVER:/EXPORT"
+    ),
     "pool.no-rule": "install the package again; on Debian, copy packaging/rpm/12-girginosvm.rules to /etc/udev/rules.d",
     "pool.held": "lsblk /dev/{name} shows what uses it; unmount that, then stop it with mdadm --stop or dmsetup remove",
-    "network.no-dns": "add one to /etc/resolv.conf of this node, or create the network again with --dns",
+    "network.no-dns": (
+        "add an IPv6 name server to /etc/resolv.conf of this node, or create the network again with --dns"
+    ),
     "network.two-tags": "let the switch carry the VLAN, and run girginosvm cluster safeguard set vlan-trunk "
     "--enabled; to keep "
     "two tags, name {device} in the setting uplink",
     "network.lease": "make it a static address of the host, or reserve it in the DHCP server",
-    "network.no-card": "add a card to the bridge, or use another one; girginosvm node interface list lists both",
+    "network.no-card": (
+        "add a network card to the bridge, or use another bridge; girginosvm node interface "
+        "list shows cards and bridges"
+    ),
     "network": "girginosvm net show {name}",
     "network.large-firewall": "girginosvm fw show {name}; combine addresses into networks, or remove rules",
     "images.unknown": "girginosvm vm list --foreign shows VMs that may need them; delete the files if none does",

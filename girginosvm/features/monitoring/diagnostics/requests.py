@@ -16,9 +16,10 @@ from girginosvm.features.monitoring.diagnostics.responses import Diagnosis, Loca
     examples=("girginosvm status --quorum",),
 )
 class ShowQuorum(AgentRequest, frozen=True, kw_only=True):
-    """Without a quorum, changes are not possible, and protected VMs can freeze. This command also works then. It names
-    the frozen VMs of the node, and lists what can be done on the hosts. It shows what the connected node sees; an
-    observer has no connection to other observers. Exit code: 0 with a quorum, 7 without."""
+    """Without a quorum, changes are not possible, and protected VMs can freeze. This command works even without a
+    quorum. It names the frozen VMs of the node, and lists what can be done on the hosts. It shows what the connected
+    node sees; an observer has no connection to other observers. Exit code: 0 with a quorum, 7 without.
+    """
 
 
 @action(

@@ -26,8 +26,13 @@ SELECT DISTINCT d.vm_name FROM recovered_disk r CROSS JOIN disk_kept d ON d.id =
 WHERE NOT d.deleting AND (d.node IN (SELECT node FROM node_away)) = ? ORDER BY d.vm_name"""
 _SAYS: Final = {
     "unprotected": "VMs that are not protected now, and would not restart after another failure",
-    "old-disks": "recovered VMs whose old disks are retained; these have what was written after the backups",
-    "away": "recovered VMs whose old disks are retained on a node that has not returned; they can be used when it does",
+    "old-disks": (
+        "recovered VMs whose old disks are retained; the old disks have the data that was written after the backups"
+    ),
+    "away": (
+        "recovered VMs whose old disks are retained on a node that is still away; the disks "
+        "can be used when that node returns"
+    ),
 }
 COMMANDS: Final = {
     "unprotected": IncidentCommand("girginosvm ha status", "says why each VM is not protected"),

@@ -126,7 +126,9 @@ def _fence_waits(reader: Reader, vms: list[AffectedVm], now_ms: int) -> dict[str
     advices: dict[str, _Advice] = {}
     for fence in (fence for fence in waiting_fences(reader) if fence.vm in ids):
         pool = get_shared_pool(reader, fence.pool)
-        reason = phrase("it waits for its fence in storage pool {pool}: {why}", pool=pool.name, why=fence.why)
+        reason = phrase(
+            "it waits until its former node is fenced in storage pool {pool}: {why}", pool=pool.name, why=fence.why
+        )
         if now_ms < fence.due_ms(pool) + _FENCE_PATIENCE_MS:
             advices.setdefault(fence.vm, _Advice("wait", reason))
         else:

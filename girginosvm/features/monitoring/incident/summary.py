@@ -125,7 +125,10 @@ def _commands(seen: Sightings, causes: list[IncidentCause], affected: Affected) 
     for cause in causes:
         name = shlex.quote(cause.name)
         if cause.unclaimed:
-            what = "only when each host that has used the pool has joined or is off: lets the cluster use it again"
+            what = (
+                "lets the cluster use the pool again; run it only when each host that has used the "
+                "pool has joined or is off"
+            )
             yield IncidentCommand(f"girginosvm storage pool claim {name}", what)
         elif cause.nodes:
             yield IncidentCommand(f"girginosvm storage pool check {name}", "tries the pool from every node")

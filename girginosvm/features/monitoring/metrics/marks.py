@@ -112,7 +112,7 @@ def _to_mark(row: _Events) -> Mark:
     "GET /v1/vms/{vm}/marks", permission="event.read", summary="Show the marks on the graphs of a VM", response=Marks
 )
 class ListVmMarks(Query, frozen=True, kw_only=True):
-    """Its failovers, recoveries, migrations and backups, from the event log."""
+    """Lists the failovers, recoveries, migrations and backups of the VM, from the event log."""
 
     vm: VmRef
     range: RangeField = "hour"
@@ -129,7 +129,9 @@ class ListVmMarks(Query, frozen=True, kw_only=True):
     response=Marks,
 )
 class ListNodeMarks(Query, frozen=True, kw_only=True):
-    """The failovers, recoveries and migrations of VMs from and to it, and the backups that it has made."""
+    """Lists the failovers, recoveries and migrations of VMs from and to the node, and the backups that the node has
+    made.
+    """
 
     node: NodeRef
     range: RangeField = "hour"

@@ -29,7 +29,7 @@ async def _show_log(context: NodeContext, request: ShowNodeLog, actor: Actor) ->
         return await ask_node(context, request.node, request, actor, NodeLog, timeout_s=_OTHER_NODE_TIMEOUT_S)
     log = await _search(context, request, await _redactor(context))
     if not log.searched_to and not await system_log.has_journal(context.settings.root):
-        detail = phrase("node {name} has no log to show: its host has no journal of systemd", name=context.node_name)
+        detail = phrase("node {name} has no log to show: its host has no systemd journal", name=context.node_name)
         hint = phrase("a node that was started by hand, such as with --dev, writes its log to its terminal")
         raise NotFound("system-log-missing", detail, hint=hint)
     return log

@@ -42,8 +42,9 @@ class NodeLog(msgspec.Struct, frozen=True):
     ),
 )
 class ShowNodeLog(AgentRequest, frozen=True, kw_only=True):
-    """The newest lines that the services of girginosvm, libvirt and the kernel have written to the journal of systemd.
-    Secrets are taken out."""
+    """Shows the newest lines that the services of girginosvm, libvirt and the kernel have written to the systemd
+    journal. Secrets are removed.
+    """
 
     node: Annotated[NameOrId, field("Node, by name or ID.", resource="node")]
     text: Annotated[
@@ -52,7 +53,7 @@ class ShowNodeLog(AgentRequest, frozen=True, kw_only=True):
     ] = ""
     source: Annotated[
         Literal["all", "girginosvm", "libvirt", "kernel"],
-        field("Who has written the lines.", flag="writer", former_flag="source"),
+        field("Only lines from this source.", flag="writer", former_flag="source"),
     ] = "all"
     severity: Annotated[
         Severity, field("Only lines of this severity, and worse ones.", flag="min-severity", former_flag="severity")

@@ -89,7 +89,7 @@ class HostLoads(msgspec.Struct, frozen=True):
 
 @action("GET /v1/vms/{vm}/metrics", permission="vm.read", summary="Show the past load of a VM", response=LoadHistory)
 class ShowVmHistory(AgentRequest, frozen=True, kw_only=True):
-    """What the reachable nodes have measured while it ran there."""
+    """Combines the measurements of all reachable nodes on which the VM has run."""
 
     vm: VmRef
     range: RangeField = "hour"
@@ -99,7 +99,7 @@ class ShowVmHistory(AgentRequest, frozen=True, kw_only=True):
     "GET /v1/nodes/{node}/metrics", permission="node.read", summary="Show the past load of a node", response=LoadHistory
 )
 class ShowNodeHistory(AgentRequest, frozen=True, kw_only=True):
-    """Of the host, or of one VM while it ran there."""
+    """Shows the load of the host, or the load of one VM while it ran on this node."""
 
     node: NodeRef
     range: RangeField = "hour"
@@ -140,7 +140,8 @@ class ListHostLoad(AgentRequest, frozen=True, kw_only=True):
 
 @action("GET /metrics", permission="node.read", summary="Export the counters of this node for Prometheus")
 class ExportMetrics(StreamingRequest, frozen=True, kw_only=True):
-    """Of the host and its running VMs, in the text format of Prometheus, with the states of its VMs and of the quorum.
-    The leader adds the alerts, and the VMs of unreachable nodes. Scrape every node."""
+    """Prints the counters of the host and its running VMs, and the states of its VMs and of the quorum, in the text
+    format of Prometheus. The leader adds the alerts, and the VMs of unreachable nodes. Scrape every node.
+    """
 
     media_type = "text/plain"

@@ -21,7 +21,7 @@ class PageQuery(TenantQuery, frozen=True, kw_only=True):
     """A list in a fixed order. Tenants get no filters and no other order, since those could not all use an index."""
 
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=200)] = 50
-    cursor: Annotated[str, field("Continue after a page: its `next`.", max_length=4096)] = ""
+    cursor: Annotated[str, field("Get the next page: the value `next` of the previous page.", max_length=4096)] = ""
 
     def load(
         self, kind: type[R], reader: Reader, sql: str, *params: str, order: str, timeline: Timeline = ()

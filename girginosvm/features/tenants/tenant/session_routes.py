@@ -67,7 +67,7 @@ class ListOwnAccountEvents(TenantQuery, frozen=True, kw_only=True):
     """The newest come first. An owner gets those of all users; others get what they have done themselves."""
 
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=100)] = 50
-    cursor: Annotated[str, field("Continue after a page: its `next`.", max_length=4096)] = ""
+    cursor: Annotated[str, field("Get the next page: the value `next` of the previous page.", max_length=4096)] = ""
 
     def fetch(self, reader: Reader, tenant: Tenant) -> AccountEvents:
         return list_account_events(reader, tenant, limit=self.limit, cursor=self.cursor)

@@ -45,7 +45,10 @@ def _disabled(situation: Situation) -> Iterator[Cause]:
 def _own_disk(situation: Situation) -> Iterator[Cause]:
     for name, destination in own_disk_policies(situation.db):
         message = phrase(
-            "the backups of policy {name} are lost with their host: destination {destination} is on its own disk",
+            (
+                "the backups of policy {name} would be lost with their host: destination "
+                "{destination} is on a local disk of that host"
+            ),
             name=name,
             destination=destination,
         )
@@ -58,7 +61,7 @@ def _own_disk(situation: Situation) -> Iterator[Cause]:
 RULES: Final = (
     Rule(
         name="backup-no-policy",
-        description=phrase("no backup policy selects a VM, or it is adopted and cannot be backed up"),
+        description=phrase("a VM is in no backup policy, or was adopted and cannot be backed up"),
         severity="warning",
         delay_s=_DELAY_S,
         find=_without_policy,
@@ -77,7 +80,7 @@ RULES: Final = (
     ),
     Rule(
         name="backup-on-own-disk",
-        description=phrase("a backup policy keeps backups only on the own disks of the nodes"),
+        description=phrase("a backup policy keeps backups only on local disks of the nodes"),
         severity="warning",
         delay_s=_DELAY_S,
         find=_own_disk,

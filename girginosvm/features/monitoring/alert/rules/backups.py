@@ -95,7 +95,7 @@ def _minute(time_ms: int) -> str:
 
 def _center_overdue(situation: Situation) -> Iterator[Cause]:
     if (found := _why_center_is_overdue(situation)) is not None:
-        advice = phrase("make one now, and see the reason if that fails: girginosvm cluster backup run")
+        advice = phrase("make a backup now, which shows the reason if it fails: girginosvm cluster backup run")
         yield Cause(
             resource="cluster", object="center", name="center", message=found[0], advice=advice, since_ms=found[1]
         )
@@ -195,7 +195,7 @@ def _paused(situation: Situation) -> Iterator[Cause]:
 RULES: Final = (
     Rule(
         name="backup-overdue",
-        description=phrase("the last window of a backup policy has left a VM without a backup"),
+        description=phrase("a VM was not backed up in the last window of its backup policy"),
         severity="critical",
         delay_s=600,
         find=_overdue,

@@ -40,7 +40,7 @@ def _failing_customer_mail(situation: Situation) -> Iterator[Cause]:
             resource="channel",
             object=row["id"],
             name=row["name"],
-            message=phrase("the server of channel {name} does not take the e-mails to customers", name=row["name"]),
+            message=phrase("the server of channel {name} does not accept the e-mails to customers", name=row["name"]),
             advice=command("girginosvm portal status --mail" if row["failures"] else "girginosvm portal mail list"),
         )
 

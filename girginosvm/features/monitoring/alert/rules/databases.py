@@ -39,8 +39,8 @@ def _differing(situation: Situation) -> Iterator[Cause]:
                     tables=tables,
                 ),
                 advice=phrase(
-                    "decide which node is right; on each other one: girginosvm cluster replace-database "
-                    "--from-node NODE"
+                    "decide which node has the correct database; then run on each other node: girginosvm "
+                    "cluster replace-database --from-node NODE"
                 ),
             )
 

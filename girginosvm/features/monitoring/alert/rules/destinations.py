@@ -25,7 +25,10 @@ def _unconfirmed_key(situation: Situation) -> Iterator[Cause]:
     """Older keys are in each archive that the current one opens."""
     key = current_key(situation.db)
     if key is not None and not key.confirmed_at_ms and situation.db.value(_HAS_BACKUPS):
-        message = phrase("backups use the recovery key {key}, of which no copy is confirmed", key=key.id)
+        message = phrase(
+            ("backups use the recovery key {key}, but no user has confirmed that a copy of the key is saved"),
+            key=key.id,
+        )
         advice = command(f"girginosvm backup key show --id {key.id}; girginosvm backup key confirm")
         yield Cause(resource="cluster", object="recovery-key", name="recovery-key", message=message, advice=advice)
 
@@ -67,7 +70,7 @@ RULES: Final = (
     ),
     Rule(
         name="recovery-key-unconfirmed",
-        description=phrase("backups use a recovery key of which no copy is confirmed"),
+        description=phrase("no user has confirmed that a copy of the recovery key is saved"),
         severity="critical",
         delay_s=3600,
         find=_unconfirmed_key,

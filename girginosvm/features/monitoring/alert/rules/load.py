@@ -75,7 +75,7 @@ WATCHED: Final = {
         "node",
         "io_wait_percent",
         20,
-        phrase("a node waits long for its disks"),
+        phrase("the I/O wait of a node is high"),
         lambda name, percent: phrase(
             "the I/O wait of node {name} has reached the threshold of {percent} %", name=name, percent=percent
         ),
@@ -84,7 +84,7 @@ WATCHED: Final = {
         "node",
         "steal_percent",
         10,
-        phrase("a node that is itself a VM waits long for a processor"),
+        phrase("the steal time of a node that is itself a VM is high"),
         lambda name, percent: phrase(
             "the steal time of node {name} has reached the threshold of {percent} %", name=name, percent=percent
         ),
@@ -111,7 +111,7 @@ WATCHED: Final = {
         "vm",
         "io_wait_percent",
         50,
-        phrase("a VM waits long for its disks"),
+        phrase("the I/O wait of a VM is high"),
         lambda name, percent: phrase(
             "the I/O wait of VM {name} has reached the threshold of {percent} %", name=name, percent=percent
         ),
@@ -120,7 +120,7 @@ WATCHED: Final = {
         "vm",
         "steal_percent",
         10,
-        phrase("a VM waits long for a processor of its node"),
+        phrase("the steal time of a VM is high: it waits for a processor of its node"),
         lambda name, percent: phrase(
             "the steal time of VM {name} has reached the threshold of {percent} %", name=name, percent=percent
         ),
@@ -146,11 +146,11 @@ def _top_command(watched: Watched) -> str:
 def _advice(watched: Watched, subject: _Subject) -> Message:
     if watched.resource == "node":
         if watched.figure == "steal_percent":
-            return phrase("give the host more processor time where it runs as a VM")
+            return phrase("this host is itself a VM: give it more processor time on its hypervisor")
         return phrase("find the busiest VMs, and move one: {command}", command=_top_command(watched))
     reference = vm_reference(subject.project, subject.name)
     if watched.figure == "steal_percent":
-        return phrase("move it to a node that is less busy: girginosvm vm migrate {vm}", vm=reference)
+        return phrase("move the VM to a node that is less busy: girginosvm vm migrate {vm}", vm=reference)
     if watched.figure == "io_wait_percent":
         return command("girginosvm vm top --sort disk")
     return phrase("look at the guest's processes, or enlarge the VM: girginosvm vm show {vm}", vm=reference)

@@ -57,17 +57,21 @@ def _rule(
 RULES: Final = (
     _rule(
         "security-updates",
-        phrase("security updates wait on a host"),
+        phrase("security updates are available for a host"),
         count=lambda summary: summary.security,
-        message=lambda name, count: phrase("security updates wait on node {name}: {count}", name=name, count=count),
+        message=lambda name, count: phrase(
+            "security updates are available for node {name}: {count}", name=name, count=count
+        ),
         advice="girginosvm node upgrade --security",
         delay_s=0,
     ),
     _rule(
         "packages-waiting",
-        phrase("other packages wait on a host"),
+        phrase("package updates other than security updates are available for a host"),
         count=lambda summary: summary.waiting - summary.security,
-        message=lambda name, count: phrase("newer packages wait on node {name}: {count}", name=name, count=count),
+        message=lambda name, count: phrase(
+            "package updates are available for node {name}: {count}", name=name, count=count
+        ),
         advice="girginosvm node upgrade",
         delay_s=7 * 24 * _HOUR_S,
     ),
@@ -98,9 +102,9 @@ RULES: Final = (
     ),
     _rule(
         "package-check-failed",
-        phrase("a host cannot look for newer packages"),
+        phrase("a host cannot check for package updates"),
         count=lambda summary: summary.has_failed,
-        message=lambda name, _: phrase("node {name} cannot look for newer packages", name=name),
+        message=lambda name, _: phrase("node {name} cannot check for package updates", name=name),
         advice=_OVERVIEW,
         delay_s=25 * _HOUR_S,  # two checks have failed
     ),

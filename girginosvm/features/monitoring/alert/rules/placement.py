@@ -31,7 +31,7 @@ def _broken(situation: Situation) -> Iterator[Cause]:
 RULES: Final = (
     Rule(
         name="placement-rule-broken",
-        description=phrase("a placement rule is broken, or the standby node of a VM does not suit a hard one"),
+        description=phrase("a placement rule is violated, or the standby node of a VM would violate a hard rule"),
         severity="warning",
         delay_s=600,
         find=_broken,

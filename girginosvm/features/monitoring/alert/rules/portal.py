@@ -43,7 +43,7 @@ def _certificate_ending(situation: Situation) -> Iterator[Cause]:
             resource="cluster",
             object="portal certificate",
             name="portal certificate",
-            message=phrase("the last day of the tenant portal's certificate is {date}", date=date),
+            message=phrase("the certificate of the tenant portal is valid only until {date}", date=date),
             advice=command(
                 "girginosvm portal status"
                 if ordered
@@ -84,7 +84,7 @@ RULES: Final = (
     ),
     Rule(
         name="portal-renewal-failed",
-        description=phrase("the orders of the tenant portal's certificate fail"),
+        description=phrase("ordering a certificate for the tenant portal fails"),
         severity="warning",
         delay_s=1200,  # by then, the order has been repeated twice
         find=_order_failing,

@@ -34,7 +34,7 @@ def _unreachable(situation: Situation) -> Iterator[Cause]:
 RULES: Final = (
     Rule(
         name="rack-unreachable",
-        description=phrase("the leader reaches none of the nodes of a rack that has several"),
+        description=phrase("all nodes of a rack with several nodes are unreachable"),
         severity="critical",
         delay_s=30,
         find=_unreachable,

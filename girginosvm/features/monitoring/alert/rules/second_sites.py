@@ -46,7 +46,9 @@ def _not_ready(situation: Situation) -> Iterator[Cause]:
 def _describe(vm: SiteVm) -> Message | None:
     if vm.state == "old":
         return phrase(
-            "the copy of VM {name} at this second site is old: it is of {time}", name=vm.name, time=vm.backup_at
+            "the copy of VM {name} at this second site is outdated: it dates from {time}",
+            name=vm.name,
+            time=vm.backup_at,
         )
     if vm.state in ("blocked", "outdated"):
         return phrase("this second site could not restore VM {name}: {reason}", name=vm.name, reason=vm.problem_said)

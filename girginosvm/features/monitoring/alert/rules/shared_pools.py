@@ -36,7 +36,7 @@ class WaitingFence(Record, frozen=True, kw_only=True):
     @property
     def why(self) -> Message | str:
         """What the fence waits for."""
-        return self.problem or phrase("the storage has not yet shut the former node out")
+        return self.problem or phrase("the storage has not fenced the former node yet")
 
     def due_ms(self, pool: SharedPool) -> int:
         """Return when the wait becomes unusual. An NFS server keeps the lock of a failed host for its lease."""
@@ -153,7 +153,10 @@ def _unclaimed(situation: Situation) -> Iterator[Cause]:
                 pool,
                 phrase("storage pool {pool} is not claimed, so no VM starts or fails over in it", pool=pool.name),
                 phrase(
-                    "let each host that has used it join, or switch it off; then: girginosvm storage pool claim {name}",
+                    (
+                        "each host that has used the pool must join the cluster or be switched off; then run: "
+                        "girginosvm storage pool claim {name}"
+                    ),
                     name=pool.name,
                 ),
                 is_hidden=is_rehearsal(situation.db),  # the pool belongs to the original cluster
@@ -167,7 +170,7 @@ def _late_fences(situation: Situation) -> Iterator[Cause]:
         if not late:
             continue
         message = phrase(
-            "VMs wait for their fence in storage pool {pool} ({count}: {names}): {why}",
+            ("VMs in storage pool {pool} wait until their former node is fenced ({count}: {names}): {why}"),
             pool=pool.name,
             count=len(late),
             names=first_names(fence.name for fence in late),
@@ -192,7 +195,7 @@ def _unknown_clients(situation: Situation) -> Iterator[Cause]:
                 pool,
                 phrase("unknown clients have disks of storage pool {pool} open: {names}", pool=pool.name, names=names),
                 phrase(
-                    "end these programs, since no fence shuts them out: girginosvm storage pool show {name}",
+                    ("stop these programs, because fencing does not block them: girginosvm storage pool show {name}"),
                     name=pool.name,
                 ),
                 is_hidden=_is_unseen(situation, pool),
@@ -209,7 +212,11 @@ def _orphans(situation: Situation) -> Iterator[Cause]:
                 names=first_names(orphan.path for orphan in orphans),
             )
             advice = phrase(
-                "to attach or delete one, retain it: girginosvm storage disk retain {path}", path=orphans[0].path
+                (
+                    "to attach or delete such a disk, make it a retained disk first: girginosvm storage "
+                    "disk retain {path}"
+                ),
+                path=orphans[0].path,
             )
             yield _cause(pool, message, advice, is_hidden=_is_unseen(situation, pool))
 
@@ -235,7 +242,7 @@ RULES: Final = (
     ),
     Rule(
         name="fence-waiting",
-        description=phrase("a failover waits for its fence"),
+        description=phrase("a failover waits until the former node is fenced"),
         severity="critical",
         delay_s=30,
         find=_late_fences,

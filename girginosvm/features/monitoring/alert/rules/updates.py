@@ -32,7 +32,7 @@ def _host_run_stopped(situation: Situation) -> Iterator[Cause]:
             resource="host_run",
             object=run.id,
             name=run.kind,
-            message=phrase("the run on the hosts has stopped: {why}", why=read_why(run.why)),
+            message=phrase("the upgrade, reboot or change of the hosts has stopped: {why}", why=read_why(run.why)),
             advice=command(host_turns.STATUS_HINT),
             since_ms=run.changed_at_ms,
         )

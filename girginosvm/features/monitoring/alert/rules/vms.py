@@ -242,7 +242,7 @@ RULES: Final = (
     ),
     Rule(
         name="vm-unprotected",
-        description=phrase("a running VM with replicated disks would not be taken over"),
+        description=phrase("a running VM with replicated disks would not fail over"),
         severity="warning",
         delay_s=900,
         find=_unprotected,

@@ -41,7 +41,9 @@ _CHAT_CAUSES: Final[dict[str, _Causes]] = {
 _SIGN_IN_CAUSES: Final[_Causes] = (
     (
         ("authentication is disabled", "security defaults", "basic authentication is not supported"),
-        phrase("passwords for SMTP are switched off there; with Microsoft 365, send through a connector"),
+        phrase(
+            "the server has switched off SMTP sign-in with a password; with Microsoft 365, send through a connector"
+        ),
     ),
     (("application-specific password",), phrase("the account needs an app password")),
     (("did not meet the criteria",), phrase("a policy for the account forbids this sign-in")),

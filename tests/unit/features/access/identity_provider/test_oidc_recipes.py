@@ -121,7 +121,9 @@ async def test_check_of_entra_id_names_the_cause_and_a_user_is_not_told(follow) 
     assert "AADSTS7000215: Invalid client secret" in await site.cause_with("--client-secret planted-id")
     assert (await site.cause_with("--client-secret planted-expired")).endswith("secret keys are expired.")
     refusal = await site.sign_in(roles=["vm-admins"])
-    assert refusal == "provider-unavailable: the identity provider entra cannot be asked; local users can sign in"
+    assert (
+        refusal == "provider-unavailable: the identity provider entra is not available; local users can still sign in"
+    )
     assert "AADSTS7000222" in site.last_log_line
     assert "AADSTS700016" in await site.cause_with("--client-id other")
     common = "--server https://login.microsoftonline.com/common/v2.0 --client-secret-file secret.txt"

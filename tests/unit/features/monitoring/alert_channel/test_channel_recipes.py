@@ -140,9 +140,12 @@ async def test_refused_sign_in_has_its_enhanced_status_and_its_cause(reader: Rea
         for server.sign_in_reply, words in (
             (
                 f"{failed} basic authentication is disabled. planted",
-                "(535 5.7.139); passwords for SMTP are switched off",
+                "(535 5.7.139); the server has switched off SMTP sign-in",
             ),
-            (f"{failed} SmtpClientAuthentication is disabled for the Tenant.", "passwords for SMTP are switched off"),
+            (
+                f"{failed} SmtpClientAuthentication is disabled for the Tenant.",
+                "the server has switched off SMTP sign-in",
+            ),
             (f"{failed} the user credentials were incorrect.", "(535 5.7.139); the user name or the password is wrong"),
             ("550 5.7.30 Basic authentication is not supported for Client Submission.", "(550 5.7.30); passwords"),
             ("534 5.7.9 Application-specific password required.", "needs an app password"),

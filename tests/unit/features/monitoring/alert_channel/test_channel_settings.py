@@ -55,7 +55,10 @@ def test_settings_get_one_spelling_and_no_secret(fields: dict[str, Any], expecte
     ("fields", "words"),
     [
         (EMAIL | {"to": ()}, "to: a channel of the kind email needs it"),
-        (EMAIL | {"url": "https://a/planted"}, "url (--endpoint): a channel of the kind email does not have it"),
+        (
+            EMAIL | {"url": "https://a/planted"},
+            "url (--endpoint): a channel of the kind email does not have this setting",
+        ),
         (EMAIL | {"to": ("ops",)}, "ops is not an address"),
         (EMAIL | {"to": ("a@b.org c@d.org",)}, "is not an address"),
         (EMAIL | {"to": ("A <a@b.org> C <c@d.org>",)}, "is not an address"),

@@ -129,7 +129,7 @@ async def test_mistakes_with_mail_are_named(send, server: MailServer) -> None:
     for changes, words in (
         ({"password": "planted-wrong"}, f"127.0.0.1:{server.port} has refused the sign-in of cluster (535)"),
         ({"user": ""} | {"password": ""}, "ops@example.org was refused: 530 5.7.0 Authentication required"),
-        ({"tls": "implicit"}, "does this port begin with TLS?"),
+        ({"tls": "implicit"}, "check that this port expects TLS"),
         ({"port": free_port()}, "Connection refused"),
     ):
         attempt = await send(server.fields | changes)

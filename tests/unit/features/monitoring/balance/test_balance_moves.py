@@ -118,7 +118,7 @@ async def test_move_is_checked_again_when_it_begins(cluster, engine, web, change
 
 @pytest.mark.parametrize(
     ("cores", "other", "reason"),
-    [(1.8, 0, "the shortage has ended"), (3, 5, "node second can no longer take the load")],
+    [(1.8, 0, "the node is no longer overloaded"), (3, 5, "node second can no longer take the load")],
 )
 async def test_move_is_dropped_if_the_load_has_changed(cluster, web, cores, other, reason):
     await cluster.apply()

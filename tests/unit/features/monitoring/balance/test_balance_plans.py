@@ -15,7 +15,7 @@ from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.node_records import add_pool
 from tests.support.replica_records import replicate, report_copy
 
-NO_ROOM = "no other node can take its load and its memory now"
+NO_ROOM = "no other node has enough free processor time and memory now"
 
 
 async def test_uneven_cluster_without_a_shortage_is_left_alone(cluster):
@@ -130,7 +130,7 @@ async def test_broken_rule_is_mended_by_the_cheapest_move(cluster, engine, node,
     vms = cluster.add("large", 0, node, disk_gb=50), cluster.add("small", 0)
     engine.run(CreatePlacementRule(name="wish", vms=vms, soft=soft, **demand))
     assert await cluster.moves() == [expected]
-    assert (await cluster.apply()).moves[0].reason == "broken placement rule wish"
+    assert (await cluster.apply()).moves[0].reason == "violation of placement rule wish"
     await cluster.start_moves()
     cluster.finish_migrations()
     cluster.wait(25 * 60)

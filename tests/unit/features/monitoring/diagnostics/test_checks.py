@@ -263,7 +263,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"oversized_user_data": ("db", "web")}, "database", "warn", "it stays in use: db, web"),
     ({"networks_without_dns": ("six",)}, "network", "warn", "network six has only IPv6"),
     ({"nested_vlans": (("public", "bond0.10"),)}, "network", "warn", "inside of the host's own VLAN on bond0.10"),
-    ({"leased_address": "192.0.2.11"}, "network", "warn", "the address 192.0.2.11 of this node is a lease"),
+    ({"leased_address": "192.0.2.11"}, "network", "warn", "the address 192.0.2.11 of this node is a DHCP lease"),
     ({"oversized_firewalls": (("db", 21_000), ("web", 36_009))}, "network", "warn", "db, web; the largest has 36,009"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),
     (replication(next_boot_problem="no module"), "replication", "warn", "after the next reboot"),
@@ -300,7 +300,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"kernel_tables": (KernelTable(CONNECTIONS, 1000, 1000, 800),)}, "network", "warn", "800 of 1,000 entries"),
     ({"late_policies": (("nightly", 3, False),)}, "backup policies", "warn", "nightly without a recent backup: 3"),
     ({"late_policies": (("nightly", 0, True),)}, "backup policies", "warn", "no recent backup of the center"),
-    ({"own_disk_policies": (("nightly", "usb"),)}, "backup policies", "warn", "destination usb is on its own disk"),
+    ({"own_disk_policies": (("nightly", "usb"),)}, "backup policies", "warn", "destination usb is on a local disk"),
     (
         {"failing_destinations": ((Message("nas is full"), "backup scan nas"),)},
         "backup policies",

@@ -120,7 +120,7 @@ async def test_disk_without_data_is_ok_only_if_virtual(
     health = await node.check()
     assert (health.verdict, text in part_of(health, "ALPHA").next, node.doctor()[0][0]) == (state, True, doctor)
     if (state, doctor) == ("unknown", "ok"):
-        assert node.doctor()[0][1] == "3 of 4 disks are known to be in order"
+        assert node.doctor()[0][1] == "3 of 4 disks are known to be healthy"
 
 
 async def test_values_of_sleeping_disk_count_for_a_day_and_bad_ones_for_ever(node: Node) -> None:

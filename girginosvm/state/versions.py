@@ -10,6 +10,8 @@ import functools
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar, overload
 
+import msgspec
+
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -51,3 +53,19 @@ def _find_database(function: Callable[..., Any], arguments: tuple[Any, ...]) -> 
         if isinstance(argument, Tx | Reader):
             return argument
     raise TypeError(f"{function.__qualname__} needs a transaction or a reader as a positional argument")
+
+
+def without_unset(result: msgspec.Struct) -> msgspec.Struct:
+    """Return a result with only the fields that are set. A type needs this once it has grown past 15 fields.
+
+    msgspec chooses the header of a map by the number of declared fields, even if some are unset. The longer header
+    would change the stored result of a released command, and the databases of two releases would differ.
+    """
+    values = {name: value for name, value in msgspec.structs.asdict(result).items() if value is not msgspec.UNSET}
+    return _type_with(type(result), tuple(values))(**values)
+
+
+@functools.cache
+def _type_with(kind: type[msgspec.Struct], fields: tuple[str, ...]) -> type[msgspec.Struct]:
+    names = {field.name: field.encode_name for field in msgspec.structs.fields(kind)}
+    return msgspec.defstruct(kind.__name__, fields, rename=names)

@@ -22,8 +22,8 @@ from girginosvm.features.access.vm_defaults.records import shown_defaults
 from girginosvm.features.access.vm_defaults.service import change_defaults, forget_plan
 from girginosvm.features.vm.hardware.plan_service import DEDICATED_PREFIX, Plan, get_plan, store_nesting
 from girginosvm.features.vm.order.service import PlanContents, store_contents
-from girginosvm.state.results import without_unset
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import without_unset
 
 MAX_PLANS: Final = 1000
 Nested = Annotated[bool | None, field("Nested virtualization: its guests can run VMs of their own.", since=2)]
@@ -66,7 +66,7 @@ class AddPlan(Command, frozen=True, kw_only=True):
     def validate(self) -> None:
         _check_memory(self.name, self.memory_mb)
 
-    def apply(self, tx: Tx) -> dict[str, object]:
+    def apply(self, tx: Tx) -> msgspec.Struct:
         if tx.one("SELECT 1 FROM plan WHERE name = ?", (self.name,)):
             hint = phrase("choose another name, or change it: girginosvm plan set {name}", name=self.name)
             raise Conflict("plan-exists", phrase("there is already a plan named {name}", name=self.name), hint=hint)
@@ -130,7 +130,7 @@ class ChangePlan(Command, frozen=True, kw_only=True):
             hint = phrase("girginosvm plan set --help lists the settings")
             raise Invalid("body-invalid", phrase("nothing to change"), hint=hint)
 
-    def apply(self, tx: Tx) -> dict[str, object]:
+    def apply(self, tx: Tx) -> msgspec.Struct:
         plan, changes = get_plan(tx, self.plan), self._changes()
         _check_memory(plan.name, self.memory_mb or plan.memory_mb)
         for column, value in changes.items():

@@ -23,9 +23,8 @@ from girginosvm.features.vm.placement_rule.queries import PlacementRule, RuleRef
 from girginosvm.features.vm.placement_rule.records import RESOURCE, StoredRule, encode_list, get_rule, resolve
 from girginosvm.features.vm.placement_rule.selection import select_vms
 from girginosvm.features.vm.vm.new_hardware import Tag
-from girginosvm.state.results import without_unset
 from girginosvm.state.tx import Tx
-from girginosvm.state.versions import since
+from girginosvm.state.versions import since, without_unset
 
 MAX_RULES: Final = 1000
 MAX_SELECTED: Final = {"together": 1000, "apart": 1000, "on": 10_000, "not-on": 10_000}
@@ -76,7 +75,7 @@ class _RuleFields(Command, frozen=True, kw_only=True):
             )
         return kinds[0]
 
-    def _store(self, tx: Tx, old: StoredRule, event: str) -> dict[str, object]:
+    def _store(self, tx: Tx, old: StoredRule, event: str) -> msgspec.Struct:
         if resolve(tx, old.name) not in (None, old.id):
             detail = phrase("there is already a placement rule named {name}", name=old.name)
             raise Conflict("name-taken", detail, errors=(field_error("/name", detail),))
@@ -169,7 +168,7 @@ class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
             if values == () and any(lists.values()):  # it may be a variable that is not set
                 raise _invalid(f"/{name}", phrase("an empty list would not limit the rule; to mean that, leave it out"))
 
-    def apply(self, tx: Tx) -> dict[str, object]:
+    def apply(self, tx: Tx) -> msgspec.Struct:
         if tx.value("SELECT count(*) FROM placement_rule") >= MAX_RULES:
             raise _invalid("/name", phrase("there are {count} placement rules, which is the limit", count=MAX_RULES))
         row = StoredRule(id=tx.new_id(), created_index=tx.index, name=self.name, kind=self._kind())
@@ -192,7 +191,7 @@ class ChangePlacementRule(_RuleFields, frozen=True, kw_only=True):
     rule: RuleRef
     name: Annotated[Name | None, field("New name.")] = None
 
-    def apply(self, tx: Tx) -> dict[str, object]:
+    def apply(self, tx: Tx) -> msgspec.Struct:
         old = get_rule(tx, self.rule)
         return self._store(tx, replace(old, name=self.name or old.name), "placement-rule.changed")
 

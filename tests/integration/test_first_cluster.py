@@ -21,6 +21,7 @@ from tests.support.node_cluster import StartNode, join, wait_for_voters
 from tests.support.node_processes import REPO, Node, create_qcow2
 from tests.support.ports import free_port
 from tests.support.s3_server import Bucket, S3Server
+from tests.support.shared_pools import KEY
 from tests.support.vm_pair import host_of
 
 PAGE = REPO / "docs/start/first-cluster.md"
@@ -29,11 +30,20 @@ NOT_RUN = ("export ", "girginosvm node install ", "ssh debian@", "sudo apt ")
 SECRET = "a secret of the reader"
 
 
-def commands_after_the_installer() -> list[str]:
-    blocks = re.findall(r"```\w+\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+def commands_of(text: str) -> list[str]:
+    blocks = re.findall(r"```\w+\n(.*?)```", text, re.DOTALL)
     lines = [" ".join(line.split()) for block in blocks for line in block.replace("\\\n", "").strip().splitlines()]
+    return [line for line in lines if not line.startswith(NOT_RUN)]
+
+
+def commands_after_the_installer(storage: str) -> list[str]:
+    """With local disks, the commands of the page's own section replace the creation of the shared pool."""
+    lines, for_local_disks = map(commands_of, PAGE.read_text(encoding="utf-8").split("## Without shared storage"))
+    if storage == "local":
+        (pool,) = (number for number, line in enumerate(lines) if "--ceph-pool" in line)
+        lines[pool : pool + 1] = [line for line in for_local_disks if line.startswith("girginosvm ")]
     last = max(number for number, line in enumerate(lines) if "-install.sh" in line)
-    return [line for line in lines[last + 1 :] if not line.startswith(NOT_RUN)]
+    return lines[last + 1 :]
 
 
 class Reader:
@@ -50,6 +60,7 @@ class Reader:
             "key confirm": "key confirm --key-file recovery.key",
             "eno1,eno2": "eth0,eth1",
             "ens1f0": "eth2",
+            "10.30.0.": "127.0.0.",
         }
 
     def connect(self, node: Node) -> None:
@@ -88,6 +99,7 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
     create_qcow2(home / "debian-12-genericcloud-amd64.qcow2")
     for name in ("s3.secret", "smtp.password", "admin.password", "support.password"):
         (home / name).write_text(SECRET)
+    (home / "gvm.keyring").write_text(f"[client.gvm]\n\tkey = {KEY}\n")
     (tls, ca), port = server_tls(home), free_port()
     with MailServer(home, password=SECRET) as mail, contextlib.ExitStack() as stack:
         stack.callback(S3Server(port, Bucket("backups", "AKIAEXAMPLE", SECRET, retention_days=0), tls).stop)
@@ -105,7 +117,10 @@ def cut_power(nodes: dict[str, Node], reader: Reader) -> None:
     survivor.wait_for("/v1/vms/web01", lambda vm: vm["node"] != lost and vm["state"] == "running")
 
 
-def test_page_leads_to_a_failover_without_a_shell_on_a_host(start_node: StartNode, reader: Reader) -> None:
+@pytest.mark.parametrize("storage", ["ceph", pytest.param("local", marks=pytest.mark.soak)])
+def test_page_leads_to_a_failover_without_a_shell_on_a_host(
+    start_node: StartNode, reader: Reader, storage: str
+) -> None:
     nodes = {name: start_node(name) for name in ("h1", "h2", "h3")}
     first, failed = nodes["h1"].ready(), []
     for name in ("h2", "h3"):
@@ -115,7 +130,7 @@ def test_page_leads_to_a_failover_without_a_shell_on_a_host(start_node: StartNod
         with host_of(node).edit("neighbours") as neighbours:
             neighbours["203.0.113.1"] = "02:00:00:00:00:01"  # the gateway of the public network
     reader.connect(first)
-    for line in commands_after_the_installer():
+    for line in commands_after_the_installer(storage):
         if line == "girginosvm ha status --history":
             cut_power(nodes, reader)
         done = reader.run(line)
@@ -124,6 +139,10 @@ def test_page_leads_to_a_failover_without_a_shell_on_a_host(start_node: StartNod
             failed.append(line)
         if line == "girginosvm backup key show":
             (reader.home / "recovery.key").write_text(re.findall(r"AGE-SECRET-KEY-\w+", done.stdout)[0])
+        elif line.startswith("girginosvm vm create "):
+            assert "backed up nightly, SSH open." in done.stderr
+            assert storage == "local" or "in pool vms, on network public, protected, backed up" in done.stderr
+            first.wait_for("/v1/vms/web01", lambda vm: vm["protection"]["state"] == "protected")
         elif line == "girginosvm backup policy run nightly":
             first.wait_for("/v1/vm-backups", lambda page: [row["state"] for row in page["items"]] == ["complete"])
         elif is_doctor:

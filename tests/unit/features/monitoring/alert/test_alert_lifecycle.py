@@ -121,7 +121,7 @@ async def test_very_many_causes_share_one_alert_and_reports_stay_small(watch, ca
     assert max(len(msgspec.msgpack.encode(report)) for report in watch.proposed) < 200_000
     assert len(watch.alerts()) == len(watch.notices()) == 257
     (others,) = watch.alerts(filter="object=*")
-    assert others.text == "a trial; further objects (2744): vm256, vm257, vm258, vm259, vm260, ..."
+    assert others.text == "a trial; also affected (2744): vm256, vm257, vm258, vm259, vm260, ..."
     causes.reverse()
     await watch.wait(MINUTE_S, step_s=20)
     assert len(watch.notices()) == 257

@@ -85,7 +85,7 @@ async def test_missed_window_of_many_vms_gives_few_alerts(cluster, watch):
     cluster.set(all_vms=True)
     miss_window(cluster)
     assert len(await listed_after(watch, HOUR_S)) == 11
-    assert "further objects (5): web10" in watch.alerts(filter="object=*")[0].text
+    assert "also affected (5): web10" in watch.alerts(filter="object=*")[0].text
 
 
 async def test_center_without_a_backup_for_two_days(engine, watch):

@@ -54,7 +54,7 @@ def test_settings_get_one_spelling_and_no_secret(fields: dict[str, Any], expecte
 @pytest.mark.parametrize(
     ("fields", "words"),
     [
-        (EMAIL | {"to": ()}, "to: a channel of the kind email needs it"),
+        (EMAIL | {"to": ()}, "to: a channel of the kind email needs this setting"),
         (
             EMAIL | {"url": "https://a/planted"},
             "url (--endpoint): a channel of the kind email does not have this setting",

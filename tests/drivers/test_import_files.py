@@ -123,7 +123,7 @@ def test_truncated_disk_is_refused(tmp_path: Path, name: str) -> None:
 
 
 REFUSED = {
-    "checksum is not": {"a.ova": tar({"a.raw": SYSTEM, "a.mf": manifest({"a.raw": DATA})})},
+    "checksum does not match": {"a.ova": tar({"a.raw": SYSTEM, "a.mf": manifest({"a.raw": DATA})})},
     "archive is incomplete": {"a.ova": ova({"a.ovf": vmware_ovf("a.raw"), "a.raw": DATA})[: 1 << 20]},
     "512 bytes are missing": {"a.vmdk": vmdk_descriptor("a-flat.vmdk"), "a-flat.vmdk": DATA[:-512]},
     "1024 bytes are missing": {"a.ovf": ovf("a.raw", file=f'ovf:size="{DISK_BYTES}"'), "a.raw": DATA[:-1024]},

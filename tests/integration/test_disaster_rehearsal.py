@@ -153,7 +153,7 @@ def test_command_line_shows_the_whole_policy_and_the_way_back_from_a_deletion(
     node.call("POST", "/v1/backup-deletion", {"keep": "7d"})
     backup = newest_backup(node)
     wrong = run_cli(node, "vm", "backup", "restore", backup, "--disk", "0").stderr
-    assert ("--disk needs --replace" in wrong, "--disk: " in wrong) == (True, False)
+    assert ("--disk-number needs --replace" in wrong, "--disk: " in wrong) == (True, False)
     assert run_cli(node, "vm", "backup", "delete", backup, "--yes").returncode == 0
     assert f"vm backup undelete {backup}" in run_cli(node, "vm", "backup", "restore", backup[:-2]).stderr
     assert "girginosvm vm backup undelete" in run_cli(node, "vm", "backup", "undelete", backup).stderr

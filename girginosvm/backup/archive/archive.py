@@ -159,7 +159,7 @@ def _check_trailer(file: IO[bytes]) -> None:
     file.seek(max(size, 0))
     trailer = file.read(_TRAILER_BYTES)
     if size < 0 or not trailer.startswith(_CHECKSUM_FRAME):
-        raise FormatError("it is incomplete, or no archive of a center")
+        raise FormatError("it is incomplete, or is not an archive of a center")
     if trailer != _CHECKSUM_FRAME + _digest(file, size):
         raise FormatError("its checksum is wrong")
 

@@ -62,7 +62,9 @@ def lock_lost() -> HostError:
 
 
 def same_place() -> HostError:
-    return HostError("destination-failed", phrase("the copies need another destination than the backups"))
+    return HostError(
+        "destination-failed", phrase("the destination of the copies must differ from the destination of the backups")
+    )
 
 
 def _path(kind: str, name: str) -> str:

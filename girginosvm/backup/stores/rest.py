@@ -172,7 +172,7 @@ class RestFiles:
         )
         if len(files) > 1:
             reason = phrase(
-                "{path} has several contents; the oldest of these files on the server is the first: {files}",
+                "the server has several versions of {path}; the original is the oldest of these files: {files}",
                 path=path,
                 files=", ".join(files[:5]),
             )

@@ -158,7 +158,7 @@ def name_of(source: BinaryIO) -> str:
 
 
 def _not_understood(file: str) -> TransferError:
-    return TransferError(phrase("{path}: the answer is not that of restic's REST server", path=file))
+    return TransferError(phrase("{path}: the server does not answer like restic's REST server", path=file))
 
 
 def _refusal(method: str, file: str, status: int) -> TransferError:
@@ -166,7 +166,7 @@ def _refusal(method: str, file: str, status: int) -> TransferError:
     is_permanent = status < HTTPStatus.INTERNAL_SERVER_ERROR and status not in _PASSING
     hint = None
     if (method, status) == ("DELETE", HTTPStatus.FORBIDDEN):
-        hint = phrase("if the server only appends, add --append-only")
+        hint = phrase("if the server runs in append-only mode, add --append-only")
     elif status == HTTPStatus.NOT_FOUND:
         hint = phrase("the endpoint of a REST server may have at most one directory")
     reason = f"{method} {file}: {status} {http.client.responses.get(status, '')}".rstrip()

@@ -39,8 +39,8 @@ def backup_missing(name: str) -> NotFound:
     examples=("girginosvm-center cluster backup run", "girginosvm-center cluster backup run --destination s3-prod"),
 )
 class BackUpCenter(Command, frozen=True, kw_only=True):
-    """The archive has the cluster's database, its keys and this node's settings, and no disks of VMs. It is encrypted
-    with the recovery key, and listed once it was read back."""
+    """The archive contains the cluster's database, its keys and this node's settings, but no disks of VMs. It is
+    encrypted with the recovery key, and is listed only after it has been read back."""
 
     destination: Annotated[
         str, field("Where the archive goes; empty: /var/backups on this node.", resource="destination", max_length=63)
@@ -64,7 +64,8 @@ class BackUpCenter(Command, frozen=True, kw_only=True):
     examples=("girginosvm cluster backup delete center-2026-05-18.tar.zst --node n1",),
 )
 class RemoveCenterBackup(Command, frozen=True, kw_only=True):
-    """If several places have an archive of this name, say which one is meant. A backup that still runs is cancelled."""
+    """If several nodes or destinations have an archive of this name, choose one with --node or --destination. A backup
+    that still runs is cancelled."""
 
     name: BackupName
     destination: Annotated[
@@ -90,7 +91,7 @@ class RemoveCenterBackup(Command, frozen=True, kw_only=True):
         if len(found) > 1:
             raise Conflict(
                 "backup-ambiguous",
-                phrase("{count} places have the archive {name}", count=len(found), name=self.name),
+                phrase("{count} nodes or destinations have the archive {name}", count=len(found), name=self.name),
                 hint=phrase("name one with --node or --destination"),
             )
         if not found and self.destination and not self.node and is_archive_name(self.name):

@@ -62,7 +62,7 @@ MANIFEST: Final = Feature(
         "backup.rm-asked": "the deletion of the backup {name} of the center was requested",
         "backup.created": "the center was backed up as {name}",
         "backup.found": "the node has the backup {name} of the center",
-        "backup.missing": "the destination no longer has the backup {name} of the center as it was written",
+        "backup.missing": "the backup {name} of the center is missing or was changed at its destination",
         "backup.failed": "the backup {name} of the center failed: {why}",
         "backup.deleted": "the backup {name} of the center was deleted",
         "backup.not-deleted": "the backup {name} of the center could not be deleted: {why}",

@@ -70,11 +70,12 @@ async def _download_from(
         raise SafetyCheckFailed(
             "backup-other-line",
             phrase(
-                "{name} may be that of a rehearsal: its line began at {time}, and an older one has written later",
+                "the archive {name} may come from a rehearsal: it was written by a cluster that was restored "
+                "at {time}, and an older line of that cluster has written archives since then",
                 name=archive.name,
                 time=line_name(line_s),
             ),
-            hint=phrase("choose an archive of the older line, or take this one with --overlapping"),
+            hint=phrase("choose an archive of the older line, or add --overlapping to use this archive anyway"),
         )
     root = context.settings.root
     async with local_files.scratch_directory(context.settings) as scratch:
@@ -92,7 +93,7 @@ async def _find_destinations(context: NodeContext, name: str) -> list[str]:
     raise NotFound(
         "backup-missing",
         phrase("the cluster knows no destination with the archive {name}", name=name),
-        hint=phrase("name one with --destination; copy an archive on another node with scp"),
+        hint=phrase("name a destination with --destination; if the archive is on another node, copy it with scp"),
     )
 
 

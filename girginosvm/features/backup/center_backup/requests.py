@@ -17,7 +17,8 @@ from girginosvm.features.backup.center_backup.commands import BackupName
     examples=("girginosvm-center cluster backup list", "girginosvm-center cluster backup list --destination s3-prod"),
 )
 class ListCenterBackups(AgentRequest, frozen=True, kw_only=True):
-    """The archives on all nodes and destinations that the cluster knows of. For those of VMs: `vm backup list`."""
+    """Lists the archives on all nodes and destinations that the cluster knows of. `vm backup list` shows the backups of
+    VMs."""
 
     destination: Annotated[
         str,
@@ -61,7 +62,11 @@ class DownloadCenterBackup(AgentRequest, frozen=True, kw_only=True):
         ),
     ] = ""
     overlapping: Annotated[
-        bool, field("Also an archive whose line has run beside an older one, as a rehearsal does.")
+        bool,
+        field(
+            "Accept an archive that may come from a rehearsal: its restored cluster ran at the same time "
+            "as the original."
+        ),
     ] = False
 
 
@@ -82,8 +87,8 @@ class DownloadCenterBackup(AgentRequest, frozen=True, kw_only=True):
 )
 class RestoreCenter(AgentRequest, frozen=True, kw_only=True):
     """Run it as root on the node. The node becomes the only member of the archive's cluster, with its users, tokens and
-    settings; its present state stays in an archive directory. VMs are not affected: this host keeps its own, and the
-    other hosts bring theirs when they join again."""
+    settings; the node's present state is kept in a separate directory. VMs are not affected: this host keeps its VMs,
+    and the other hosts bring their VMs back when they join again."""
 
     other_statuses = ((202, "The restore has begun."),)
 
@@ -96,8 +101,12 @@ class RestoreCenter(AgentRequest, frozen=True, kw_only=True):
             max_length=65_536,
         ),
     ] = ""
-    replace_cluster: Annotated[bool, field("Restore although a cluster with a quorum is running.")] = False
+    replace_cluster: Annotated[bool, field("Restore even if a cluster with a quorum is running.")] = False
     rehearsal: Annotated[
-        bool, field("For practice, while the original runs: its destinations are read-only, and nothing is sent.")
+        bool,
+        field(
+            "Restore for practice while the original cluster runs: destinations are read-only, and no "
+            "alerts or e-mail are sent."
+        ),
     ] = False
     confirm: Annotated[bool, field("Confirm the restore. Without it, the node only shows what it would do.")] = False

@@ -24,7 +24,7 @@ from girginosvm.state.tx import Tx
     examples=("girginosvm vm backup verify 7c9e6679", "girginosvm vm backup verify 7c9e6679 --boot-test"),
 )
 class VerifyVmBackup(Command, frozen=True, kw_only=True):
-    """The backups of a VM at a destination share their data, so all of them are verified. Damaged ones are marked in
+    """The backups of a VM at a destination share their data, so all of them are verified. Damaged backups are marked in
     `vm backup list`, and their repository is repaired so that the next backup is complete. The operation fails if this
     backup is damaged. With `--boot-test`, this backup is instead restored to a temporary VM without network, which is
     started and deleted again; `vm backup show` has the result."""
@@ -37,7 +37,14 @@ class VerifyVmBackup(Command, frozen=True, kw_only=True):
         ),
     ] = False
     boot_timeout_s: Annotated[
-        int, field("Time that the guest has for that; 0: 600.", ge=0, le=3600, flag="boot-timeout", unit="seconds")
+        int,
+        field(
+            "How long the restore test waits for the guest agent; 0: 10 minutes.",
+            ge=0,
+            le=3600,
+            flag="boot-timeout",
+            unit="seconds",
+        ),
     ] = 0
 
     def validate(self) -> None:

@@ -33,9 +33,9 @@ from girginosvm.state.tx import Tx
 class ConfirmRestore(Command, frozen=True, kw_only=True):
     """Without `--confirm`, the command line changes nothing: it lists the VMs that are missing, new or changed since
     the backup, and the users and API tokens that work again. The confirmation frees the names and addresses of the
-    missing VMs, starts the VMs that are listed with `starts`, and resumes schedules and backup policies. Automatic
-    failover stays off until `ha arm`. A policy deletes no backup from before the restore until
-    `backup policy set NAME --no-keep-inherited`."""
+    missing VMs, starts the stopped VMs that the list marks with `starts`, and resumes schedules and backup policies.
+    Automatic failover stays off until `ha arm`. A policy deletes no backup from before the restore until `backup policy
+    set NAME --no-keep-inherited`."""
 
     confirm: Annotated[bool, field("Accept the result of the restore.")] = False
 
@@ -43,7 +43,9 @@ class ConfirmRestore(Command, frozen=True, kw_only=True):
         if not is_paused(tx):
             raise Conflict("restore-not-pending", phrase("no restore of the center waits for its confirmation"))
         if not self.confirm:
-            detail = phrase("this frees the names and addresses of all missing VMs, and starts stopped ones")
+            detail = phrase(
+                "this frees the names and addresses of all missing VMs, and starts stopped VMs that should run"
+            )
             raise SafetyCheckFailed("confirm-missing", detail, hint="--confirm")
         doubts = find_doubts(tx)
         started, forbidden = vms_to_resume(tx)

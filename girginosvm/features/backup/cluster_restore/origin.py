@@ -95,7 +95,7 @@ def rehearsal_obstacle(db: Database, node: str) -> Message | None:
     if not names:
         return None
     return phrase(
-        "this host has VMs of a rehearsal, which would be taken for their originals: {names}; "
+        "this host has VMs of a rehearsal, which would be mistaken for their originals: {names}; "
         "delete them first, with girginosvm vm delete VM --force --purge",
         names=", ".join([*names[:5], *["..."] * (len(names) > 5)]),
     )

@@ -38,7 +38,7 @@ class CopyStarted(msgspec.Struct, frozen=True):
 def require_second_place(db: Database, source: str, target: str, pointer: str) -> None:
     """Raise an error unless copies can be written to the target, and it is another place than the source."""
     if get_destination(db, source).settings.location == get_destination(db, target).settings.location:
-        detail = phrase("the copies need another destination than the backups")
+        detail = phrase("the destination of the copies must differ from the destination of the backups")
         raise Invalid("body-invalid", detail, errors=(field_error(pointer, detail),))
     require_writable(db, target)
 
@@ -59,8 +59,8 @@ def require_second_place(db: Database, source: str, target: str, pointer: str) -
 )
 class CopyBackups(Command, frozen=True, kw_only=True):
     """The second destination gets each intact backup of a VM and each archive of the center that it lacks. The node
-    looks at what is there, so disks can take turns. Only new data is sent, and no guest is read. After a failure, the
-    same command continues."""
+    checks what the second destination contains each time, so you can rotate several disks there. Only new data is sent,
+    and no guest is read. After a failure, repeat the command to continue."""
 
     destination: DestinationRef
     to: Annotated[
@@ -75,14 +75,14 @@ class CopyBackups(Command, frozen=True, kw_only=True):
         ),
     ]
     vm: Annotated[
-        str, field("Copy only the backups of this VM, also of a deleted one.", resource="vm", max_length=127)
+        str, field("Copy only the backups of this VM, which may be a deleted VM.", resource="vm", max_length=127)
     ] = ""
     node: Annotated[str, field("Node that copies; empty: the cluster chooses one.", resource="node", max_length=63)] = (
         ""
     )
     bandwidth_mib_s: Annotated[
         int,
-        field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
+        field("Bandwidth limit in MiB per second; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
     ] = 0
 
     @classmethod
@@ -141,7 +141,8 @@ def _choose_node(db: Database, source: StoredDestination, writers: list[str], as
 
 def _needs_node(source: StoredDestination) -> Invalid:
     detail = phrase(
-        "destination {name} is on the own disk of each node: name each node that has backups there with --node",
+        "destination {name} is a directory on each node's own disk; use --node to name each node that "
+        "has backups there",
         name=source.name,
     )
     return Invalid("body-invalid", detail, errors=(field_error("/node", detail),))

@@ -34,8 +34,8 @@ _MAX_KEEP_S: Final = 365 * 86_400
     examples=("girginosvm vm backup undelete 5d0c9a1e",),
 )
 class UndeleteBackup(Command, frozen=True, kw_only=True):
-    """It returns to its list with its ID. If a policy has made it, the next run may delete it again: protect it, or
-    correct the policy."""
+    """The backup returns to the list with its former ID. If a policy has made the backup, the policy's next run may
+    delete it again: protect the backup, or correct the policy."""
 
     backup: Annotated[
         str,
@@ -68,8 +68,8 @@ class UndeleteBackup(Command, frozen=True, kw_only=True):
     examples=("girginosvm backup deletion set --keep-for 7d --admin-only",),
 )
 class SetDeletionRules(Command, frozen=True, kw_only=True):
-    """A longer time applies at once. A shorter one applies only after a wait as long as the old time, so that
-    no token can destroy backups sooner. Backups that are deleted already keep their time."""
+    """A longer time applies at once. A shorter time applies only after the old time has passed once, so that a stolen
+    token cannot destroy backups sooner. Backups that are already deleted keep their expiry time."""
 
     keep: Annotated[
         str,
@@ -78,7 +78,8 @@ class SetDeletionRules(Command, frozen=True, kw_only=True):
         ),
     ] = ""
     admin_only: Annotated[
-        bool | None, field("Only administrators may end a protection, or delete the backups of policies.")
+        bool | None,
+        field("Only administrators may end the protection of a backup, or delete a backup that a policy has made."),
     ] = None
 
     def validate(self) -> None:

@@ -41,7 +41,7 @@ MANIFEST: Final = Feature(
             "backup_key_hold",
             backup_key=(
                 Block(
-                    phrase("backups that have left the list recently need this key"),
+                    phrase("backups that were recently removed from the list still need this key"),
                     hint=phrase("try again when the time in girginosvm backup deletion show has passed"),
                     named_by="key",
                     where="key = ?1 AND until_ms > (SELECT at_ms FROM machine_state)",
@@ -52,7 +52,7 @@ MANIFEST: Final = Feature(
     ),
     reconcilers=purge.PURGE.reconcilers,
     event_messages={
-        "backup.deletion-set": "the rules for deletions were set; the time for which deleted backups are kept: {keep}",
+        "backup.deletion-set": "the rules for deleting backups were changed; retention of deleted backups: {keep}",
         "backup.undeleted": "the deleted backup {name} of the center was brought back",
         "vm.backup-undeleted": "the deleted backup {backup} of VM {name} was brought back",
     },

@@ -87,7 +87,7 @@ def _to_response(row: Row) -> DeletedBackup:
     "GET /v1/deleted-backups",
     cli="backup deleted list",
     permission="vmbackup.read",
-    summary="List the deleted backups that can be brought back, the last one first",
+    summary="List the deleted backups that can be brought back, last deleted first",
     response=DeletedBackups,
     examples=("girginosvm vm backup list --deleted --filter name=web01",),
 )
@@ -109,7 +109,8 @@ class ListDeletedBackups(ListQuery, frozen=True, kw_only=True):
     response=BackupDeletionRules,
 )
 class ShowDeletionRules(Query, frozen=True, kw_only=True):
-    """A new cluster keeps them for seven days. One that was upgraded from 0.3.0 deletes at once, until that is set."""
+    """A new cluster keeps deleted backups for seven days. A cluster that was upgraded from 0.3.0 removes them at once,
+    until you change that with `backup deletion set`."""
 
     etag_rows = (("deletion_rules", "one"),)
 

@@ -52,7 +52,9 @@ class StoreDestination(Command, frozen=True, kw_only=True):
         _require_free_name(tx, self.name, self.id)
         require_mode_allowed(tx, self.settings)
         if self.settings.at_ms > tx.log_time_ms:  # the bucket would still change
-            detail = phrase("the time {time} has not come yet; without a zone it is UTC", time=self.settings.at)
+            detail = phrase(
+                "the time {time} is in the future; a time without a zone is read as UTC", time=self.settings.at
+            )
             raise Invalid("destination-invalid", detail, errors=(field_error("/at", detail),))
         settings = msgspec.json.encode(self.settings).decode()
         secrets = msgspec.json.encode(self.secrets, order="sorted").decode()
@@ -82,7 +84,7 @@ def destination_at(tx: Tx, destination: str, time: str) -> str:
     """Return the ID of a read-only destination that shows a bucket as it was at a time. It is added if necessary."""
     row = records.get_destination(tx, destination)
     if row.kind != "s3":
-        detail = phrase("destination {name} is no S3 bucket, so it has no earlier versions", name=row.name)
+        detail = phrase("destination {name} is not an S3 bucket, so it has no earlier versions", name=row.name)
         raise Invalid("destination-invalid", detail, errors=(field_error("/at", detail),))
     settings = msgspec.structs.replace(row.settings, at_ms=parse_time(time), append_only=False, read_only=True)
     if known := [each for each in records.all_destinations(tx) if each.settings.location == settings.location]:
@@ -103,7 +105,7 @@ def destination_at(tx: Tx, destination: str, time: str) -> str:
     levels=(3,),
 )
 class RemoveDestination(Command, frozen=True, kw_only=True):
-    """The cluster forgets its address and its credentials. It must not be in use."""
+    """The cluster forgets the destination's address and credentials. The destination must not be in use."""
 
     destination: DestinationRef
 

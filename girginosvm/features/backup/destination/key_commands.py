@@ -85,7 +85,7 @@ def _begin_to_confirm_first(tx: Tx) -> None:
 )
 class SetKeyRotation(Command, frozen=True, kw_only=True):
     """New clusters wait for the confirmation. A cluster that had its key before 0.4.0 uses a rotated key at once, until
-    you change that here. A key that already waits keeps waiting."""
+    you change that here. A key that is already waiting for its confirmation keeps waiting."""
 
     confirm_first: Annotated[bool | None, field("Backups use the former key until the new one is confirmed.")] = None
 

@@ -118,7 +118,7 @@ class ShowDestination(Query, frozen=True, kw_only=True):
     response=RecoveryKeys,
 )
 class ListRecoveryKeys(ListQuery, frozen=True, kw_only=True):
-    """New backups use the current one. The others read older backups."""
+    """New backups use the current key. The other keys are kept to read older backups."""
 
     def fetch(self, reader: Reader) -> RecoveryKeys:
         request = msgspec.structs.replace(self, sort=self.sort or "-current")

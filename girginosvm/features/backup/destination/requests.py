@@ -26,7 +26,7 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     port: Annotated[Annotated[int, field("", ge=1, le=65535)] | None, field("ftp, sftp: its port.")] = None
     url: Annotated[
         _Text | None,
-        field("webdav, rest: address of the directory. s3: of the service, unless it is AWS.", flag="endpoint"),
+        field("webdav, rest: URL of the directory. s3: URL of the service, unless it is AWS.", flag="endpoint"),
     ] = None
     user: Annotated[_Text | None, field("ftp, sftp, webdav, rest: user name.")] = None
     password: Annotated[_Text | None, field("ftp, sftp, webdav, rest: password.", secret="seal")] = None
@@ -36,7 +36,7 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     host_key: Annotated[_Text | None, field("sftp: fingerprint of the server's host key, SHA256:...")] = None
     bucket: Annotated[_Text | None, field("s3: a bucket that exists.")] = None
     bucket_in_host: Annotated[
-        bool | None, field("s3: the service wants the bucket in front of its host name, and not in the path.")
+        bool | None, field("s3: put the bucket in the host name instead of the path (virtual-hosted style).")
     ] = None
     region: Annotated[_Text | None, field("s3: its region.")] = None
     access_key: Annotated[_Text | None, field("s3: ID of the access key.")] = None
@@ -61,7 +61,11 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
         field("ftp, sftp, s3, webdav: how many connections each node may open to it; 0: no limit."),
     ] = None
     append_only: Annotated[
-        bool | None, field("The cluster adds files there, and deletes none but its locks. Another host prunes it.")
+        bool | None,
+        field(
+            "The cluster only adds files there, and deletes nothing except its own locks. You prune the "
+            "destination from another host."
+        ),
     ] = None
     read_only: Annotated[bool | None, field("The cluster only reads there: it scans, checks and restores.")] = None
 
@@ -81,11 +85,11 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     ),
 )
 class AddDestination(DestinationFields, frozen=True, kw_only=True):
-    """It is added only if the connected node can write, read and delete a file there. Then all other nodes try that.
-    A read-only destination is only listed."""
+    """The destination is added only if the connected node can write, read and delete a file there. Then all other nodes
+    run the same test. At a read-only destination, the test only lists files."""
 
     name: Name
-    kind: Annotated[DestinationKind, field("How it is reached; rest is restic's REST server.")]
+    kind: Annotated[DestinationKind, field("Kind of the destination; rest is restic's REST server.")]
     at: Annotated[_Text | None, field("s3: only read, and show a versioned bucket as it was at this time.")] = None
 
 
@@ -98,15 +102,15 @@ class AddDestination(DestinationFields, frozen=True, kw_only=True):
     examples=("girginosvm backup destination set s3-prod --access-key AKIAEXAMPLE --secret-key-file secret.txt",),
 )
 class SetDestination(DestinationFields, frozen=True, kw_only=True):
-    """What you leave out stays. The new settings are stored only if they work on the connected node. No files are
-    moved: before you change the place, copy them there."""
+    """Settings that you leave out stay as they are. The new settings are stored only if they work on the connected
+    node. No files are moved: before you change the path or the server, copy the files to the new location."""
 
     destination: DestinationRef
     name: Annotated[Name | None, field("New name.")] = None
 
 
 _CreatesMarker = Annotated[
-    bool, field("Create the marker file where it is missing, and a directory, too, as on a new node.")
+    bool, field("Create the marker file and the directory where they are missing, for example on a new node.")
 ]
 
 
@@ -118,8 +122,8 @@ _CreatesMarker = Annotated[
     response=CheckedDestination,
 )
 class CheckDestination(AgentRequest, frozen=True, kw_only=True):
-    """It fails if one node cannot do that, and names the reason of each. At an append-only destination, it also tries
-    whether the server refuses a deletion. Afterwards the space is measured again."""
+    """The test fails if any node cannot use the destination, and shows each node's reason. At an append-only
+    destination, it also checks whether the server refuses a deletion. Afterwards the space is measured again."""
 
     destination: DestinationRef
     create_marker: _CreatesMarker = False
@@ -147,8 +151,8 @@ class CheckAccess(AgentRequest, frozen=True, kw_only=True):
     response=ShownRecoveryKey,
 )
 class ShowRecoveryKey(AgentRequest, frozen=True, kw_only=True):
-    """Keep it outside the cluster: without it, no backup can be restored after the cluster is lost. Each display is
-    recorded as an event."""
+    """Keep it outside the cluster: without it, no backup can be restored after the cluster is lost. The event log
+    records each time that the key is shown."""
 
     id: Annotated[str, field("ID of a key; empty: the newest one of this cluster.", max_length=64)] = ""
 

@@ -55,7 +55,7 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     needed, optional = (names.split() for names in _FIELDS[spec.kind])
     for name in given:
         if given[name] and name not in (*needed, *optional, *_MODES):
-            raise _invalid(name, phrase("a destination of the kind {kind} does not have it", kind=spec.kind))
+            raise _invalid(name, phrase("a destination of the kind {kind} does not have this setting", kind=spec.kind))
     changes = {name: _parse(name, value) for name, value in given.items() if name != "at"}
     if given.get("at"):
         changes |= {"at_ms": parse_time(given["at"]), "read_only": True}
@@ -65,7 +65,7 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     values |= changes
     for name in (*needed, *_needed_to_sign_in(spec.kind, values)):
         if not values.get(name):
-            raise _invalid(name, phrase("a destination of the kind {kind} needs it", kind=spec.kind))
+            raise _invalid(name, phrase("a destination of the kind {kind} needs this setting", kind=spec.kind))
     values["path"] = _path_of_kind(spec.kind, values["path"])
     if values["url"].startswith("http:") and not values["insecure"]:
         raise _invalid("url", phrase("without TLS others can read the credentials; use https, or add --insecure"))
@@ -114,7 +114,7 @@ def _check_bucket_in_host(url: str, bucket: str) -> None:
     """In these cases rclone would put the bucket into the path all the same, or the certificate would not match."""
     host = urlsplit(url).hostname or ""
     if ":" in host or host.replace(".", "").isdecimal():
-        raise _invalid("bucket_in_host", phrase("the endpoint must be a host name, and no IP address"))
+        raise _invalid("bucket_in_host", phrase("the endpoint must be a host name, not an IP address"))
     if not _HOST_LABEL.fullmatch(bucket):
         reason = phrase("the name of the bucket must have 3 to 63 lowercase letters, digits and hyphens")
         raise _invalid("bucket_in_host", reason)

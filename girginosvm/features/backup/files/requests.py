@@ -33,7 +33,7 @@ Cursor = Annotated[str, field("Get the next page: the value `next` of the previo
 )
 class ListBackupFiles(AgentRequest, frozen=True, kw_only=True):
     """Without a path, it lists the file systems. Opening a backup takes a while, during which the API answers 503
-    `backup-opening`. It then stays open for five minutes after each request."""
+    `backup-opening`. The backup then stays open for five minutes after each request."""
 
     backup: BackupRef
     path: GuestPath = ""
@@ -48,7 +48,8 @@ class ListBackupFiles(AgentRequest, frozen=True, kw_only=True):
     summary="Download a file in a backup of a VM, or a directory as a tar file",
 )
 class DownloadBackupFile(StreamingRequest, frozen=True, kw_only=True):
-    """Each download is an event. After an error in the middle, the connection ends before the response is complete."""
+    """The event log records each download. After an error in the middle, the connection ends before the response is
+    complete."""
 
     media_type: ClassVar[str] = "application/octet-stream"
 

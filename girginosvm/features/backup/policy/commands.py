@@ -40,11 +40,12 @@ from girginosvm.state.versions import since
     ),
 )
 class SetBackupPolicy(PolicyFields, Command, frozen=True, kw_only=True):
-    """What is left out stays as it is. --all, --project, --tag and --vm together replace the selection of VMs, and
-    with --match also its plans. A VM needs to meet only one of these options, unless you add `--match all`. A new
-    policy without any number of backups to keep has 7 daily and 4 weekly ones. Old backups of a VM that exists are
-    deleted only after the policy has made a new one of it. If a change lets the policy delete more backups, the command
-    line says how many, and a terminal asks first; `POST /v1/backup-policy-previews` counts them."""
+    """Settings that you leave out stay as they are. --all, --project, --tag and --vm together replace the selection of
+    VMs, and with --match also its plans. A VM needs to meet only one of these options, unless you add `--match all`. If
+    you give no number of backups to keep, a new policy keeps 7 daily and 4 weekly backups. Old backups of an existing
+    VM are deleted only after the policy has made a new backup of that VM. If a change lets the policy delete more
+    backups, the command line says how many, and a terminal asks first; `POST /v1/backup-policy-previews` counts
+    them."""
 
     def apply(self, tx: Tx) -> BackupPolicy:
         old, new = find_policy(tx, self.name), changed_policy(tx, self, tx.log_time_ms, tx.index)
@@ -100,8 +101,8 @@ def _stop(tx: Tx, policy: str) -> None:
     levels=(3,),
 )
 class RunBackupPolicy(Command, frozen=True, kw_only=True):
-    """Everything that it selects gets a new backup, and old ones are deleted as usual. The command does not wait:
-    `backup policy show` has the progress. The next scheduled window stays as it is."""
+    """Everything that the policy selects gets a new backup, and old backups are deleted as usual. The command does not
+    wait: `backup policy show` has the progress. The next scheduled window stays as it is."""
 
     policy: PolicyRef
 
@@ -127,7 +128,8 @@ class RunBackupPolicy(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class RemoveBackupPolicy(Command, frozen=True, kw_only=True):
-    """Its running backups of VMs are cancelled. No policy ever deletes its backups, not even a new one of this name."""
+    """The policy's running backups of VMs are cancelled. Its existing backups are never deleted automatically, not even
+    by a new policy with the same name."""
 
     policy: PolicyRef
 

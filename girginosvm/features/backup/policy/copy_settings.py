@@ -53,7 +53,7 @@ def _parse_retention(text: str) -> Retention | None:
     counts = {match[1]: int(match[2]) for part in parts if (match := _RULE.fullmatch(part))}
     if len(counts) != len(parts) or not 0 < max(counts.values()) <= _MAX_COUNT:
         detail = phrase(
-            "{value} is not a retention; write same, or counts of up to 400 such as daily=7,monthly=12",
+            "{value} is not a valid retention; write same, or numbers of up to 400, such as daily=7,monthly=12",
             value=repr(text),
         )
         raise _invalid("/copy_keep", detail)

@@ -93,7 +93,7 @@ MANIFEST: Final = Feature(
         "backup.policy-started": "backup policy {name} has started; its window ends at {time}",
         "backup.policy-done": "backup policy {name} has made all its backups",
         "backup.policy-incomplete": "the window of backup policy {name} has ended; VMs without a new backup: {count}",
-        "backup.policy-incomplete.center": "the window of backup policy {name} has ended; the center was left out",
+        "backup.policy-incomplete.center": "the window of backup policy {name} has ended; the center was not backed up",
         "backup.policy-missed": "the window of backup policy {name} at {time} was missed",
     },
 )

@@ -23,7 +23,7 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     destination: Annotated[
         str, field("Where the backups go; needed for a new policy.", resource="destination", max_length=63)
     ] = ""
-    all_vms: Annotated[bool | None, field("Back up all VMs, also future ones.", flag="all")] = None
+    all_vms: Annotated[bool | None, field("Back up all VMs, including future ones.", flag="all")] = None
     projects: Annotated[
         Annotated[tuple[_Project, ...], msgspec.Meta(max_length=100)] | None,
         field("Back up the VMs of these projects.", flag="project"),
@@ -38,7 +38,7 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     ] = None
     plans: Annotated[
         Annotated[tuple[Name, ...], msgspec.Meta(max_length=1000)] | None,
-        field('Also back up the VMs of these plans; "": of none.', flag="plan", separated=True, since=2),
+        field('Also back up the VMs of these plans; "": no plans.', flag="plan", separated=True, since=2),
     ] = None
     match: Annotated[Match | None, field(f"{MATCH_HELP} Default: any.", since=3)] = None
     center: Annotated[bool | None, field("Back up the center.")] = None
@@ -48,25 +48,36 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     ] = ""
     bandwidth_mib_s: Annotated[
         Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None,
-        field("MiB per second that each backup of a VM sends at most; 0: no limit.", flag="bandwidth", unit="MiB/s"),
+        field(
+            "Bandwidth limit for each backup of a VM, in MiB per second; 0: no limit.", flag="bandwidth", unit="MiB/s"
+        ),
     ] = None
     keep_last: Annotated[_Count | None, field("Keep this many of the newest backups.")] = None
-    keep_hourly: Annotated[_Count | None, field("Keep the newest backup of this many hours.", since=2)] = None
-    keep_daily: Annotated[_Count | None, field("Keep the newest backup of this many days.")] = None
-    keep_weekly: Annotated[_Count | None, field("Keep the newest backup of this many weeks.")] = None
-    keep_monthly: Annotated[_Count | None, field("Keep the newest backup of this many months.")] = None
-    keep_yearly: Annotated[_Count | None, field("Keep the newest backup of this many years.", since=2)] = None
+    keep_hourly: Annotated[
+        _Count | None, field("Keep the newest backup of each hour, for this many hours.", since=2)
+    ] = None
+    keep_daily: Annotated[_Count | None, field("Keep the newest backup of each day, for this many days.")] = None
+    keep_weekly: Annotated[_Count | None, field("Keep the newest backup of each week, for this many weeks.")] = None
+    keep_monthly: Annotated[_Count | None, field("Keep the newest backup of each month, for this many months.")] = None
+    keep_yearly: Annotated[
+        _Count | None, field("Keep the newest backup of each year, for this many years.", since=2)
+    ] = None
     keep_within: Annotated[
         str,
         field(
-            "Keep all backups of this time: 1h to 30d, or off. Default: 24h, or off with --keep-last.",
+            "Keep all backups made within this time before the newest: 1h to 30d, or off. Default: 24h, "
+            "or off with --keep-last.",
             max_length=40,
             since=2,
         ),
     ] = ""
     time_zone: Annotated[
         str,
-        field("Where the days of the retention begin, such as Europe/Istanbul. Default: UTC.", max_length=200, since=2),
+        field(
+            "Time zone in which the retention counts days, such as Europe/Istanbul. Default: UTC.",
+            max_length=200,
+            since=2,
+        ),
     ] = ""
     keep_deleted: Annotated[
         str,
@@ -75,13 +86,17 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     keep_inherited: Annotated[
         bool | None,
         field(
-            "Keep all backups from before the last restore of the center, and those "
-            "that a destination had before the policy got it. Both events set this."
+            "Keep all backups from before the last restore of the center, and the backups that a "
+            "destination already had when the policy began to use it. A restore of the center or a change "
+            "of the destination switches this on."
         ),
     ] = None
     keep_utc_days: Annotated[
         bool | None,
-        field("Also keep what would stay if backups counted for their day in UTC, as before 0.4.0.", since=2),
+        field(
+            "Also keep the backups that the rule of releases before 0.4.0 would keep, which counted days in UTC.",
+            since=2,
+        ),
     ] = None
     verify: Annotated[bool | None, field("Read each new backup of a VM back from the destination.", since=2)] = None
     copy_to: Annotated[
@@ -94,4 +109,6 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     restore_test: Annotated[
         str, field("How often a backup of each VM is booted, from 1m to 365d, or off. Default: 30d.", max_length=40)
     ] = ""
-    enabled: Annotated[bool | None, field("Whether it runs; --no-enabled also cancels its backups of VMs.")] = None
+    enabled: Annotated[
+        bool | None, field("Whether the policy runs; --no-enabled also cancels its running backups of VMs.")
+    ] = None

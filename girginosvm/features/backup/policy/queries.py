@@ -163,7 +163,7 @@ def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
     response=BackupPolicies,
 )
 class ListBackupPolicies(ListQuery, frozen=True, kw_only=True):
-    """Each with its next window, and the result of its last one."""
+    """Shows each policy with its next window and the result of its last window."""
 
     def fetch(self, reader: Reader) -> BackupPolicies:
         request = msgspec.structs.replace(self, sort=self.sort or "name")
@@ -179,7 +179,7 @@ class ListBackupPolicies(ListQuery, frozen=True, kw_only=True):
     response=BackupPolicyDetails,
 )
 class ShowBackupPolicy(Query, frozen=True, kw_only=True):
-    """With the number of VMs that its open window has not backed up yet."""
+    """If a window is open, also shows how many VMs have not been backed up yet."""
 
     etag_rows = (("backup_policy", "name"),)
     policy: PolicyRef

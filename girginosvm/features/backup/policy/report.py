@@ -90,11 +90,11 @@ class BackupReport(msgspec.Struct, frozen=True, kw_only=True):
     examples=("girginosvm vm backup status --report", "girginosvm vm backup status --report --hours 72"),
 )
 class ShowBackupReport(Query, frozen=True, kw_only=True):
-    """It has the backups, failures, verifications and copies of the last hours, and the VMs that no backup protects
-    now. `alert channel set --backup-report` sends it to an alert channel each day."""
+    """The report has the backups, failures, verifications and copies of the last hours, and the VMs that no backup
+    protects now. `alert channel set --backup-report` sends it to an alert channel each day."""
 
     computes_long = True
-    hours: Annotated[int, field("How far it looks back.", ge=1, le=MAX_HOURS)] = 24
+    hours: Annotated[int, field("How many hours the report covers.", ge=1, le=MAX_HOURS)] = 24
 
     def fetch(self, reader: Reader) -> BackupReport:
         now_ms = reader.log_time_ms

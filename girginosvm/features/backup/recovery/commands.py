@@ -39,7 +39,8 @@ Live = Annotated[bool, field("Start at once where that is possible, and read fro
 Avoided = Annotated[
     tuple[Annotated[str, msgspec.Meta(min_length=1, max_length=63)], ...],
     field(
-        "Take a backup from this destination only if no other has one. Those that do not answer are added.",
+        "Use this destination only if no other destination has a backup. Destinations that do not "
+        "answer are treated in the same way.",
         resource="destination",
         flag="avoid-destination",
         max_length=100,
@@ -64,11 +65,11 @@ Avoided = Annotated[
     ),
 )
 class RecoverVm(Command, frozen=True, kw_only=True):
-    """MAKE SURE THAT THE FAILED HOST IS OFF. Otherwise the VM and its addresses are on two hosts. A VM with another
-    copy of its disks starts from that. Any other one is restored from its newest usable backup, and keeps its ID, its
-    name, its addresses and its settings. Its old disks are retained on the failed node. A VM that was stopped stays
-    off. If the restore fails before the VM has run, the VM is back on its old node with its old disks. A VM on
-    Ceph or NFS needs no backup: it starts with all its writes, once the old host can no longer write there."""
+    """MAKE SURE THAT THE FAILED HOST IS OFF. Otherwise the VM and its addresses are on two hosts. A replicated VM
+    starts from the other copy of its disks. Any other VM is restored from its newest usable backup, and keeps its ID,
+    its name, its addresses and its settings. Its old disks are retained on the failed node. A VM that was stopped stays
+    off. If the restore fails before the VM has run, the VM is back on its old node with its old disks. A VM on Ceph or
+    NFS needs no backup: it starts with all its writes, once the old host can no longer write there."""
 
     vm: VmRef
     backup: Backup = ""

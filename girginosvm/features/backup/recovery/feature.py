@@ -37,7 +37,9 @@ MANIFEST: Final = Feature(
         "vm.recovery-asked": "VM {name} is being recovered on {node} from backup {backup}; its disks on {old} are "
         "retained",
         "vm.recovery-remark": "VM {name} is being recovered; {remark}",
-        "vm.rescued": "VM {name} has outlasted its host with its disks in shared pools; it is on {node} now, and off",
+        "vm.rescued": (
+            "VM {name} has lost its host, but its disks are in shared pools; it is now on {node}, switched off"
+        ),
         "vm.recovered": "VM {name} of node {old} was recovered on {node} from backup {backup}",
         "vm.recovery-undone": "VM {name} was not recovered, and is back on {node} with its old disks",
         "vm.recovery-incomplete": "VM {name} was not recovered, and has no usable disks; restore a backup with "

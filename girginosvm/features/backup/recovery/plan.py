@@ -148,7 +148,7 @@ def plan_recovery(
 ) -> Promotion | Takeover | Return | Restoration:
     """Return the way for a VM whose node is down. Raises the reason if there is none."""
     if vm.deletion:
-        hint = phrase("girginosvm vm stop {name} takes the deletion back", name=vm.name)
+        hint = phrase("girginosvm vm stop {name} cancels the deletion", name=vm.name)
         raise Conflict("vm-doomed", phrase("VM {name} is being deleted", name=vm.name), hint=hint)
     if vm.adopted:
         detail = phrase("VM {name} was adopted: girginosvm does not back it up", name=vm.name)
@@ -169,7 +169,8 @@ def plan_recovery(
                 "VM {name} has disks on its failed host, and shared ones that are newer than any backup", name=vm.name
             ),
             hint=phrase(
-                "repair its host; or name a backup for all disks with --from-backup, which retains the present ones"
+                "repair the VM's host, or restore all disks from a backup with --from-backup; the present "
+                "disks are then retained"
             ),
         )
     return _plan_restoration(db, vm, disks, request, earlier or Bookings())
@@ -186,15 +187,17 @@ def _plan_promotion(db: Reader | Tx, vm: Vm, other: str, request: RecoveryReques
     """Its data has outlasted the host, so no backup may take its place."""
     where = nodes.node_name(db, other)
     if request.backup or request.pool or request.node not in ("", other):
-        detail = phrase("VM {name} starts from its copy on {node}, and from nothing else", name=vm.name, node=where)
+        detail = phrase(
+            "VM {name} is replicated, and can be recovered only from its copy on {node}", name=vm.name, node=where
+        )
         raise Conflict("replica-elsewhere", detail, hint=phrase("leave out --from-backup, --node and --pool"))
     if is_down(db, other):
         raise Conflict(
             "node-unheard",
             phrase("the other copy of VM {name} is on node {node}, which is down too", name=vm.name, node=where),
             hint=phrase(
-                "repair one of both hosts; if {node} is lost for good, remove it, and the VM comes from a backup: "
-                "girginosvm cluster remove {node} --lost",
+                "repair one of the two hosts; if {node} is lost for good, remove it, so that the VM can be "
+                "recovered from a backup: girginosvm cluster remove {node} --lost",
                 node=where,
             ),
         )

@@ -42,15 +42,15 @@ Pools = Annotated[
 ]
 LeftOut = Annotated[
     _Pairs | None,
-    field(
-        "VMs that are not wanted, by name, project/name or ID.", flag="exclude", former_flag="leave-out", separated=True
-    ),
+    field("VMs to leave out, by name, project/name or ID.", flag="exclude", former_flag="leave-out", separated=True),
 ]
 ONLY_HELP: Final = "Take only these VMs, by name, project/name or ID."
 Only = Annotated[_Pairs | None, field(ONLY_HELP, flag="vm", former_flag="only", separated=True, since=2)]
-WITH_DELETED_HELP: Final = "Also restore deleted VMs. They get no name and no address that a living VM has."
+WITH_DELETED_HELP: Final = (
+    "Also restore deleted VMs. They never get the name or an address of a VM that was not deleted."
+)
 OTHER_LINES_HELP: Final = (
-    "If a rehearsal or another restored cluster has a newer backup of a VM: refuse, skip or use that."
+    "If a rehearsal or another restored cluster has a newer backup of a VM: refuse the VM, skip that backup, or use it."
 )
 
 # The newest backup gives the name. ``?1`` is this cluster, and ``?2`` a destination. A deletion here says nothing about
@@ -134,7 +134,7 @@ def nothing_to_restore(db: Database, destination: str) -> NotFound:
     """Return the error that says why no VM is absent at a destination, or without one why none counts as lost."""
     hint: Message | str
     if not destination and (sites := all_sites(db)):
-        why = phrase("this cluster has lost none, and a second site needs --destination")
+        why = phrase("this cluster has not lost any VM; at a second site, add --destination")
         hint = f"girginosvm vm backup restore --all --destination {get_destination(db, sites[0].destination).name}"
     elif not destination:
         why = phrase("no VM is missing, or all missing ones are left out")
@@ -171,8 +171,8 @@ def to_request(
     own, other = lines.newest(vm, *source)
     if other and mapping.other_lines == "refuse":
         detail = phrase(
-            "its newest backup is in doubt: {reason}; --other-lines skip takes an older one, and --other-lines use "
-            "this one",
+            "its newest backup is in doubt: {reason}; add --other-lines skip to restore an older backup, "
+            "or --other-lines use to restore the newest",
             reason=other_line_text(other.line_s),
         )
         raise SafetyCheckFailed("backup-other-line", detail, hint="girginosvm explain backup-other-line")

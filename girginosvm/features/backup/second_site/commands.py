@@ -49,7 +49,7 @@ def _parse_ms(pointer: str, text: str) -> int:
     "POST /v1/backup-sites/{destination}",
     cli="backup site set",
     permission="secondsite.change",
-    summary="Be the second site for a destination of another cluster",
+    summary="Make this cluster the second site for another cluster's destination",
     audit="set the second site for destination {destination}",
     response=dict[str, str],
     levels=(4, 5),
@@ -61,7 +61,8 @@ def _parse_ms(pointer: str, text: str) -> int:
 class SetSecondSite(Command, frozen=True, kw_only=True):
     """The cluster then scans the destination, boots its backups in restore tests, and raises an alert when the copy of
     a VM is old. `vm backup restore --all --destination` brings all VMs up here. The destination has to be read-only,
-    and the cluster needs its recovery key. What is left out stays as it is; a list replaces the former one."""
+    and the cluster needs its recovery key. Settings that you leave out stay as they are; a new list replaces the former
+    list."""
 
     destination: DestinationRef
     networks: Networks = None

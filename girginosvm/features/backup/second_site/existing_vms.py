@@ -58,7 +58,7 @@ def find_obstacle(db: Reader | Tx, vm: Vm, destination: str, last_backup_ms: int
         )
     else:
         return None
-    hint = phrase("to keep it, add --exclude {vm}; to replace it all the same, name it with --vm", vm=vm.id)
+    hint = phrase("to keep the VM, add --exclude {vm}; to replace it anyway, name it with --vm", vm=vm.id)
     return Conflict("vm-outdated", detail, hint=hint)
 
 

@@ -31,7 +31,9 @@ def later_settings(
         if not is_same_project:
             remarks.append(_not_given(nic, phrase("the VM was in another project by then")))
         elif network is None or network.project not in ("", backup.project):
-            reason = phrase("it cannot use a network {name} here; choose one with --network", name=name)
+            reason = phrase(
+                "this cluster has no network {name} that the VM can use; choose one with --map-network", name=name
+            )
             remarks.append(_not_given(nic, reason))
         else:
             changed.append(nic.number)

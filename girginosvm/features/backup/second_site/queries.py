@@ -191,7 +191,7 @@ def describe(reader: Reader, site: Site) -> SecondSite:
     response=SecondSites,
 )
 class ListSecondSites(Query, frozen=True, kw_only=True):
-    """With their settings. `backup site status` has their VMs."""
+    """Shows the settings for each destination. `backup site status` shows the VMs."""
 
     computes_long = True
 
@@ -209,7 +209,7 @@ class ListSecondSites(Query, frozen=True, kw_only=True):
     examples=("girginosvm backup site status",),
 )
 class ListSiteVms(AgentRequest, frozen=True, kw_only=True):
-    """A VM is `ready` if the destination has answered its last scan, the copy is young enough, its networks and pools
+    """A VM is `ready` if the destination has answered its last scan, the copy is recent enough, its networks and pools
     exist here, and no restore test has failed. Whether the nodes have room for all VMs is not checked."""
 
     destination: Annotated[str, field("Only this destination.", resource="destination", max_length=63)] = ""

@@ -44,9 +44,11 @@ class RunVmBackup(Command, frozen=True, kw_only=True):
     ] = ""
     bandwidth_mib_s: Annotated[
         int,
-        field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
+        field("Bandwidth limit in MiB per second; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
     ] = 0
-    verify: Annotated[bool, field("Read it back afterwards; `vm backup show` has the result.", since=2)] = False
+    verify: Annotated[
+        bool, field("Verify the backup afterwards by reading it back; `vm backup show` has the result.", since=2)
+    ] = False
     full: Annotated[bool, field("Send all data again, and share none with earlier backups.", since=2)] = False
 
     def apply(self, tx: Tx) -> BackupStarted:
@@ -107,8 +109,8 @@ class CancelVmBackup(Command, frozen=True, kw_only=True):
 )
 class ProtectVmBackup(Command, frozen=True, kw_only=True):
     """Neither a backup policy nor `vm backup delete` deletes a protected backup. `backup deletion show` says whether
-    only administrators can end a protection. Each destination's place of a backup has a protection of its own:
-    `differs_at` names those that this request has left otherwise."""
+    only administrators can end a protection. A backup is protected separately at each destination: `differs_at` names
+    the destinations where its protection differs after this request."""
 
     backup: BackupRef
     off: Annotated[bool, field("End the protection.")] = False
@@ -149,8 +151,8 @@ def _name_destinations(tx: Tx, differing: list[StoredBackup]) -> dict[str, str |
     levels=(3,),
 )
 class RemoveVmBackup(Command, frozen=True, kw_only=True):
-    """`vm backup undelete` brings it back, for the time that `backup deletion show` names. Its copies at other
-    destinations stay, and the other backups of the VM stay complete."""
+    """`vm backup undelete` can bring the backup back during the time that `backup deletion show` names. Its copies at
+    other destinations stay, and the other backups of the VM stay complete."""
 
     backup: BackupRef
 

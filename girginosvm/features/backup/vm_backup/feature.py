@@ -112,7 +112,8 @@ MANIFEST: Final = Feature(
         "vm.backup-asked": "a backup of VM {name} was requested",
         "vm.backed-up": "VM {name} was backed up to {destination}",
         "vm.backup-failed": "the backup of VM {name} has failed: {why}",
-        "vm.backup-unfrozen": "VM {name} was not frozen, so its backup is as after a power failure: {why}",
+        "vm.backup-unfrozen": "the file systems of VM {name} were not frozen, so its backup is only "
+        "crash-consistent: {why}",
         "vm.backup-damaged": "backup {backup} of VM {name} is damaged: {why}",
         "vm.backup-protected": "backup {backup} of VM {name} is protected",
         "vm.backup-unprotected": "backup {backup} of VM {name} is no longer protected",

@@ -201,11 +201,11 @@ def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> V
     ),
 )
 class ListVmBackups(ListQuery, frozen=True, kw_only=True):
-    """Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `vm backup scan` adds those
-    that only a destination has."""
+    """Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `vm backup scan` adds backups
+    that exist at a destination but are not listed."""
 
     vm: Annotated[
-        str, field("VM, also a deleted one, by name, project/name or ID; empty: all VMs.", max_length=127)
+        str, field("VM by name, project/name or ID; it may be a deleted VM. Empty: all VMs.", max_length=127)
     ] = ""
 
     def fetch(self, reader: Reader) -> VmBackups:
@@ -242,7 +242,7 @@ class ListBackupsOfVm(ListQuery, frozen=True, kw_only=True):
     response=VmBackupDetails,
 )
 class ShowVmBackup(Query, frozen=True, kw_only=True):
-    """With the disks and interfaces that the VM had, and what restic needs to find the backup."""
+    """Includes the disks and interfaces that the VM had, and what restic needs to find the backup."""
 
     etag_rows = (("vm_backup", "id"),)
     backup: BackupRef

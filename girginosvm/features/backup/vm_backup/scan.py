@@ -168,7 +168,9 @@ def _known_snapshots(listed: dict[str, list[StoredBackup]], reader: Reader) -> d
 def _to_backup(repository: FoundRepository, snapshot: str, content: bytes) -> CompleteBackup:
     manifest = decode_manifest(content)
     if repository.path.partition(".")[0] != f"{manifest.cluster}/vm/{manifest.vm.id}":
-        raise Invalid("backup-unusable", phrase("it has a backup of another VM: {name}", name=manifest.vm.name))
+        raise Invalid(
+            "backup-unusable", phrase("the repository contains a backup of another VM: {name}", name=manifest.vm.name)
+        )
     return CompleteBackup(
         id=manifest.backup,
         cluster=manifest.cluster,

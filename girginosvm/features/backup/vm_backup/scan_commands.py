@@ -102,13 +102,14 @@ class ScanStarted(msgspec.Struct, frozen=True):
     examples=("girginosvm vm backup scan s3-prod", "girginosvm vm backup scan s3-prod --at 2026-05-18T03:00:00Z"),
 )
 class ScanDestination(Command, frozen=True, kw_only=True):
-    """Backups that `vm backup list` lacks are added to it, also those of another cluster if its recovery key was added.
-    A backup that is listed at another destination gets this one as a further place. Backups that the destination no
-    longer has leave the list, or become `damaged` if a policy has made them. Nothing is changed at the destination."""
+    """Backups that are missing in `vm backup list` are added, including the backups of another cluster if its recovery
+    key was added. A backup that is already listed at another destination is recorded as a copy. Backups that the
+    destination no longer has leave the list, or become `damaged` if a policy has made them. Nothing is changed at the
+    destination."""
 
     destination: Annotated[NameOrId, field("Destination, by name or ID.", resource="destination")]
     node: Annotated[
-        str, field("Node that reads the destination; empty: the one that is asked.", resource="node", max_length=63)
+        str, field("Node that reads the destination; empty: the connected node.", resource="node", max_length=63)
     ] = ""
     at: Annotated[
         str,

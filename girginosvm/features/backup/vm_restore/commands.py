@@ -36,7 +36,8 @@ TargetNode = Annotated[
     str, field("Node for the new VM; empty: the cluster chooses one.", resource="node", max_length=63)
 ]
 TargetPool = Annotated[
-    str, field("Storage pool for all disks; empty: each keeps its own.", resource="pool", max_length=63)
+    str,
+    field("Storage pool for all disks; empty: each disk returns to its former pool.", resource="pool", max_length=63),
 ]
 NetworkPair = Annotated[str, field("", max_length=127)]
 DiskNumber = Annotated[int, field("", ge=0, le=255)]
@@ -75,7 +76,7 @@ def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreReques
         detail = phrase("--purge has no effect without --replace")
         raise Invalid("body-invalid", detail, errors=(field_error("/purge", detail),))
     if disks and not request.replace:
-        detail = phrase("--disk needs --replace; a new VM gets all disks of the backup")
+        detail = phrase("--disk-number needs --replace; a new VM gets all disks of the backup")
         raise Invalid("body-invalid", detail, errors=(field_error("/disks", detail),))
     return replace(request, disks=disks)
 
@@ -100,11 +101,11 @@ def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreReques
     ),
 )
 class RestoreBackup(Command, frozen=True, kw_only=True):
-    """While the VM of the backup exists, this creates a copy with new addresses, switched off. So does another name.
-    Otherwise a deleted VM gets its ID back, and its addresses if they are free. With `--replace` the VM runs until the
-    new disks are complete, is then powered off, and starts from them. If a restore fails or is cancelled, everything is
-    as before. With `--live` a new VM starts before its data has arrived; only the deletion of that VM cancels its
-    restore."""
+    """If the original VM still exists, or if you give another name, this creates a copy with new addresses, switched
+    off. Otherwise the deleted VM gets its ID back, and its addresses if they are free. With `--replace` the VM runs
+    until the new disks are complete, is then powered off, and starts from them. If a restore fails or is cancelled,
+    everything is as before. With `--live` a new VM starts before its data has arrived; only the deletion of that VM
+    cancels its restore."""
 
     backup: BackupRef
     name: NewName = ""
@@ -138,7 +139,11 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     despite_disks: Annotated[bool, field(DESPITE_DISKS, since=3)] = False
     or_older: Annotated[
         bool,
-        field("If the backup is damaged everywhere, take an older one. The name of a VM implies this.", since=3),
+        field(
+            "If the backup is damaged at all destinations, use an older backup. This is the default if "
+            "you name a VM instead of a backup.",
+            since=3,
+        ),
     ] = False
 
     def validate(self) -> None:

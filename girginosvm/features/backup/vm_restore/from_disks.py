@@ -91,7 +91,7 @@ def _require_complete(db: Database, spec: VmSpec, found: dict[int, list[IntactDi
     former = (*spec.disks, *spec.excluded_disks)
     if any(_is_lost(db, disk, found) for disk in former) or min(found) > min(disk.number for disk in former):
         detail = phrase(
-            "VM {name} has lost some of its disks, and these are newer than any backup: {paths}",
+            "VM {name} has lost some of its disks, but its remaining disks are newer than any backup: {paths}",
             name=spec.name,
             paths=paths_of(found.values()),
         )
@@ -104,7 +104,10 @@ def _require_complete(db: Database, spec: VmSpec, found: dict[int, list[IntactDi
                 name=spec.name,
                 paths=paths_of([disks]),
             )
-            hint = phrase("set the others aside, and repeat the command: girginosvm storage disk retain PATH")
+            hint = phrase(
+                "mark each disk that the VM should not use as retained, and repeat the command: girginosvm "
+                "storage disk retain PATH"
+            )
             raise Conflict("disks-intact", detail, hint=hint)
         if reason := fence_obstacle(db, disks[0].pool):
             raise SafetyCheckFailed("disk-not-fenced", reason)

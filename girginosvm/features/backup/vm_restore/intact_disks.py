@@ -21,7 +21,7 @@ from girginosvm.features.vm.expected_vm import lost_rows
 from girginosvm.state.records import Database, Record
 from girginosvm.state.versions import since
 
-DESPITE_HINT: Final = phrase("to take the backup all the same, add --despite-disks")
+DESPITE_HINT: Final = phrase("to restore the backup anyway, add --despite-disks")
 # What follows the ID of a VM in the name of a disk that was created for it: its number, and perhaps serial numbers.
 _NUMBER: Final = re.compile(r"-(\d{1,2})(?:-\d+)*(?:\.qcow2|\.raw)?")
 
@@ -86,7 +86,9 @@ def require_pools_seen(db: Database, vm: str, spec: VmSpec | None, request: Rest
             continue
         if pool.is_claimed:
             detail = phrase("no node has listed the disks in storage pool {name} since its claim", name=pool.name)
-            hint = phrase("try again in a few seconds; --despite-disks would take the backup, without newer writes")
+            hint = phrase(
+                "try again in a few seconds; --despite-disks would restore the backup, which lacks newer writes"
+            )
             raise Unavailable("pool-unavailable", detail, hint=hint, retry_after_s=5)
         if not (request.pool or pool.name in request.pools):
             hint = phrase("the pool may have the VM's disks; if the pool is lost, name another one with --pool")
@@ -114,8 +116,8 @@ def require_no_newer_disks(db: Database, spec: VmSpec, request: RestoreRequest, 
                 paths=paths,
             ),
             hint=phrase(
-                "to take the backup, add --despite-disks; the disks stay, and can be attached after: girginosvm "
-                "storage disk retain PATH"
+                "to restore the backup, add --despite-disks; the disks are kept, and you can attach them "
+                "after this command: girginosvm storage disk retain PATH"
             ),
         )
     if paths:
@@ -123,8 +125,8 @@ def require_no_newer_disks(db: Database, spec: VmSpec, request: RestoreRequest, 
             "disks-intact",
             phrase("VM {name} has disks that are newer than the backup: {paths}", name=spec.name, paths=paths),
             hint=phrase(
-                "to use them: girginosvm vm backup restore --all --vm {name}; to take the backup all the same, add "
-                "--despite-disks",
+                "to use these disks: girginosvm vm backup restore --all --vm {name}; to restore the backup "
+                "anyway, add --despite-disks",
                 name=spec.name,
             ),
         )

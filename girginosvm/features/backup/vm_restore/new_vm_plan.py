@@ -331,7 +331,9 @@ def _choose_networks(db: Reader | Tx, spec: VmSpec, replacements: dict[str, str]
             raise NotFound(
                 "network-missing",
                 phrase("there is no network {name}", name=name),
-                hint=phrase("create it, or choose another one with --network {old}=NETWORK", old=nic.network),
+                hint=phrase(
+                    "create the network, or choose another one with --map-network {old}=NETWORK", old=nic.network
+                ),
             )
         found[nic] = network
     return found

@@ -124,7 +124,7 @@ class Archive:
                 f"the archive has a VMDK in several files; unpack it with tar, {formats.SPLIT_VMDK}"
             )
         if (count := max(len(found), len(disks))) != 1:
-            advice = "choose one with --disk" if len(disks) > 1 else "unpack it with tar, and upload each"
+            advice = "choose one with --disk-number" if len(disks) > 1 else "unpack it with tar, and upload each"
             raise unsafe_image_error(f"the archive has {count} disks instead of one; {advice}")
         if disks and self._format(found[0]) == "raw":  # other formats have their own record of what they need
             _require_size(disks[0], found)

@@ -121,7 +121,7 @@ def test_backup_says_whether_its_repository_has_lost_files(pair, lost):
 def test_repository_is_not_copied_into_itself(pair):
     snapshot = pair.back_up(pair.data)
     same = open_repository(directory_store(pair.paths[0].parent))
-    with pytest.raises(HostError, match="need another destination"):
+    with pytest.raises(HostError, match="must differ from the destination"):
         same.copy_snapshot(pair.source, snapshot)
     assert files_of(pair.paths[0], "locks") == []
 
@@ -143,6 +143,6 @@ def test_archive_is_not_copied_onto_itself(tmp_path, monkeypatch, append_only):
 
     files = {path for path in tmp_path.glob("*/**/*") if path.is_file()}
     copy_to("second")
-    with pytest.raises(HostError, match="need another destination"):
+    with pytest.raises(HostError, match="must differ from the destination"):
         copy_to("alias")
     assert {path for path in tmp_path.glob("*/**/*") if path.is_file()} == files

@@ -137,9 +137,9 @@ def test_scan_at_a_time_adds_one_read_only_destination_for_a_bucket(engine: Engi
     engine.furnish()
     bucket, directory = add("a" * 63, kind="s3", bucket="backups"), add("nas", kind="local", path="/mnt")
     for destination, at, reason in (
-        (directory, "2026-05-18", "no S3 bucket"),
+        (directory, "2026-05-18", "not an S3 bucket"),
         (bucket, "yesterday", "expected a time"),
-        (bucket, "2999-01-01", "has not come yet"),
+        (bucket, "2999-01-01", "is in the future"),
     ):
         with pytest.raises(Invalid, match=reason):
             engine.run(ScanDestination(destination=destination, at=at))

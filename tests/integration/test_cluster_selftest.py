@@ -74,7 +74,7 @@ def test_failed_step_has_its_cause_and_the_exit_code_1(start_node: StartNode) ->
     node.call("POST", "/v1/networks", {"name": "lan", "bridge": "br-lan", "cidr": "10.9.0.0/24", "gateway": "10.9.0.1"})
     code, output = run_command(node, "selftest", "--cluster")
     assert code == 1, output
-    assert "n1: migration default: left out: no other node has the pool and can get VMs\n" in output
+    assert "n1: migration default: left out: no other node both has this pool and accepts new VMs\n" in output
     assert (
         "n1: network lan: FAILED: bridge br-lan has no network card, so its VMs reach only each other\n"
         "    SELinux denied: qemu-kvm (svirt_t) may not { read } file disk (var_t)\n    next: make a card"

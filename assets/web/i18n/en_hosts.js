@@ -196,7 +196,7 @@ export default {
   "replication-unset.do": "Remove address",
   "hostdev-delete": "Delete…",
   "hostdev-delete.title": "Delete {name}?",
-  "hostdev-delete.say": "One of its ports gets its addresses, or its place in a bridge.",
+  "hostdev-delete.say": "The IP addresses of the deleted device, or its place in a bridge, pass to one of its ports.",
   "hostdev-delete.do": "Delete {name}",
   "nettest": "Test",
   "nettest.title": "Test of the network {name}",

@@ -25,7 +25,7 @@ export default {
   "module-enable.said": "{name} is enabled.",
   "module-disable": "Disable",
   "module-disable.title": "Disable the module {name}?",
-  "module-disable.say": "It then refuses new objects. A module that has objects cannot be disabled.",
+  "module-disable.say": "Commands that create objects of the module are then refused. A module that is in use cannot be disabled.",
   "module-disable.do": "Disable",
   "module-disable.said": "{name} is disabled.",
   "licence-set": "Install licence",

@@ -174,7 +174,7 @@ export default {
   "field.cable-a_port": "Port A",
   "hint.cable-a_port": "Such as eth0 or psu1.",
   "field.cable-b_device": "Device B",
-  "hint.cable-b_device": "The other end. Between two power strips: the one that feeds.",
+  "hint.cable-b_device": "The other end. Between two power strips, this is the strip that supplies the power.",
   "field.cable-b_port": "Port B",
   "hint.cable-b_port": "Such as 12.",
   "field.cable-kind": "Type",

@@ -218,7 +218,7 @@ class SnapshotFiles:
     def _finish_receive(self, task: FinishReceive, offer: SnapshotOffer) -> SnapshotResult:
         if not self._matches_offer(offer):
             self._remove(RECEIVED_FILE)
-            return TaskFailed(task, "its SHA-256 is not the one that was offered")
+            return TaskFailed(task, "its SHA-256 checksum differs from the checksum that the sender announced")
         failpoint("snapshot.seal:before")
         self._disk.flush(RECEIVED_FILE)
         data = msgspec.msgpack.encode(offer)

@@ -151,7 +151,9 @@ class ProposalQueue:
             self._pending = deque(sorted((*batch.commands, *self._pending), key=lambda proposal: proposal.sequence))
         elif batch is not None:
             batch.commands[0].callback(
-                Unavailable("change-lost", phrase("the leader changed, and the members were not changed"))
+                Unavailable(
+                    "change-lost", phrase("the membership was not changed, because another node became the leader")
+                )
             )
 
     def on_applied(self, entry: Entry, results: Sequence[bytes]) -> None:
@@ -165,7 +167,10 @@ class ProposalQueue:
 
     def on_snapshot_installed(self) -> None:
         """A snapshot replaced entries, and the batches in flight may have been among them."""
-        self._fail_unknown(list(self._in_flight), "this node copied the cluster's data before the result arrived")
+        self._fail_unknown(
+            list(self._in_flight),
+            "this node replaced its database by a copy from another node before the result arrived",
+        )
 
     def expire(self, now_ms: int) -> None:
         """Answer the callers whose deadline has passed."""

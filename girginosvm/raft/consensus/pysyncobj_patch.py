@@ -160,7 +160,7 @@ def check_version() -> None:
     """Raise RuntimeError if the library is not the supported version."""
     if pysyncobj.version.VERSION != SUPPORTED_VERSION:
         raise RuntimeError(
-            f"pysyncobj {pysyncobj.version.VERSION} is not {SUPPORTED_VERSION}, which is the one that was read"
+            f"pysyncobj {pysyncobj.version.VERSION} is not {SUPPORTED_VERSION}, the only supported version"
         )
     missing = [name for name in _EXPECTED_JOURNAL_METHODS if not hasattr(pysyncobj.journal.Journal, name)]
     if missing:

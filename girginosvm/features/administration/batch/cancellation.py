@@ -42,10 +42,10 @@ _OTHER_COMMANDS: Final = {
     levels=(3, 4),
 )
 class CancelOperation(Command, frozen=True, kw_only=True):
-    """For a clone, a new disk, a rebuild, a snapshot, a migration, an import, an export, `ha protect`,
-    `ha unprotect`, a drill, a backup, its check, copy or restore, and a batch of those; not for a live restore whose VM
-    has started. The node stops the work and removes what is unfinished; the operation then fails, and the VM is as
-    before. Work that is nearly complete is finished instead."""
+    """You can cancel a clone, a new disk, a rebuild, a snapshot, a migration, an import, an export, `ha protect`,
+    `ha unprotect`, a drill, a backup, the verification, copy or restore of a backup, and a batch of such work. You
+    cannot cancel a live restore whose VM has started. The node stops the work and removes what is unfinished; the
+    operation then fails, and the VM is as before. Work that is nearly complete is finished instead."""
 
     operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
 
@@ -103,9 +103,14 @@ def _cancel_new_copy(tx: Tx, vm: str) -> bool:
 def _hint(row: Operation) -> Message:
     if row.subject_id.endswith(" copy"):
         command = f"girginosvm ha protect {row.subject_name} --node NODE"
-        return phrase("another request ends it: {command}", command=command)
+        return phrase("to end it, run this command instead: {command}", command=command)
     if row.resource != "batch" and row.kind in _OTHER_COMMANDS:
         return phrase(
-            "another request ends it: {command}", command=_OTHER_COMMANDS[row.kind].format(name=row.subject_name)
+            "to end it, run this command instead: {command}",
+            command=_OTHER_COMMANDS[row.kind].format(name=row.subject_name),
         )
-    return phrase("wait for its end; girginosvm operation fail {operation} only stops the waiting", operation=row.id)
+    return phrase(
+        "wait until the operation ends; girginosvm operation fail {operation} marks it as failed, but does not "
+        "stop the work",
+        operation=row.id,
+    )

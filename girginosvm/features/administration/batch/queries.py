@@ -80,7 +80,7 @@ class ListBatchResults(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> BatchResults:
         if not reader.one("SELECT 1 FROM operation WHERE id = ? AND noun = 'batch'", (self.operation,)):
-            detail = phrase("operation {operation} is not one for several VMs", operation=self.operation)
+            detail = phrase("operation {operation} is not a batch operation on several VMs", operation=self.operation)
             raise NotFound("operation-missing", detail, hint=f"girginosvm operation show {self.operation}")
         rows = reader.all(
             "SELECT r.*, node.name AS node_name FROM batch_result r LEFT JOIN node ON node.id = r.node "

@@ -29,8 +29,8 @@ from girginosvm.state.tx import Tx
 )
 class RecoverNode(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF. Otherwise its VMs and their addresses are on two hosts. Each VM is
-    recovered as by `vm recover`: from its other copy, or else from its newest usable backup. One that has neither stays
-    where it is, and the others continue. The node stays a member, and the command can be repeated."""
+    recovered as by `vm recover`: from its other copy, or else from its newest usable backup. A VM that has neither
+    stays where it is, and the others continue. The node stays a member, and the command can be repeated."""
 
     node: FailedNode
     target: Target = ""

@@ -45,7 +45,11 @@ VMS_IN_AN_ENTRY: Final = 10  # each is placed among all nodes, and no other entr
 _NAMED_IN_AN_ERROR: Final = 5
 Source = Annotated[
     str,
-    field("Take the VMs of the cluster that backs up here; empty: lost VMs.", resource="destination", max_length=63),
+    field(
+        "Restore the VMs of the cluster that backs up to this destination; empty: this cluster's lost VMs.",
+        resource="destination",
+        max_length=63,
+    ),
 ]
 _REPLACE_HELP: Final = "Replace VMs that exist here if their cluster has newer backups. Their disks are retained."
 Before = Annotated[str, field("Take only backups from before this time, such as 2026-05-18T03:00:00Z.", max_length=40)]
@@ -112,7 +116,7 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
         listing = "girginosvm backup site status" if find_site(db, order.destination) else "girginosvm vm list"
         raise NotFound("vm-backup-missing", detail, hint=listing)
     if deleted := [each.vm.name for each in plan.vms if each.action == "deleted"]:
-        why = phrase("all that are absent were deleted or are left out, such as {name}", name=deleted[0])
+        why = phrase("all missing VMs were deleted or are excluded, such as {name}", name=deleted[0])
         detail = phrase("there is no VM to restore: {reason}", reason=why)
         hint = phrase("if a VM was deleted by mistake, add --with-deleted --vm NAME")
         raise NotFound("vm-backup-missing", detail, hint=hint)
@@ -138,11 +142,11 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
     ),
 )
 class RestoreVms(Command, frozen=True, kw_only=True):
-    """A VM whose disks are still on Ceph or NFS gets those, with all its writes. Any other one comes from its newest
-    intact backup at any destination. Each has its ID, its name, its settings and, where they are free, its addresses.
-    Deleted VMs are left out. If two VMs had one name or address, the one with the newer backup gets it. All nodes work
-    at once. If one VM fails, the others continue, and the command can be repeated. A second site adds its stored
-    networks and pools. Make sure that the originals are off, or the VMs run twice."""
+    """A VM whose disks are still on Ceph or NFS gets these disks back and loses no data. Every other VM is restored
+    from its newest intact backup at any destination. Each VM keeps its ID, its name, its settings and, where they are
+    free, its addresses. Deleted VMs are left out. If two VMs had the same name or address, the VM with the newer backup
+    gets it. All nodes work at once. If one VM fails, the others continue, and the command can be repeated. A second
+    site adds its stored networks and pools. Make sure that the originals are off, or the VMs run twice."""
 
     destination: Source = ""
     networks: Networks = None
@@ -338,10 +342,10 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
     destination: Source = ""
     networks: Annotated[str, field("Pairs OLD=NEW of networks, separated by commas.", max_length=8192)] = ""
     pools: Annotated[str, field("Pairs OLD=NEW of pools, separated by commas.", max_length=8192)] = ""
-    left_out: Annotated[str, field("VMs that are not wanted, separated by commas.", max_length=8192)] = ""
+    left_out: Annotated[str, field("VMs to leave out, separated by commas.", max_length=8192)] = ""
     other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
     before: Before = ""
-    only: Annotated[str, field("The only VMs that are wanted, separated by commas.", max_length=8192)] = ""
+    only: Annotated[str, field("Restore only these VMs, separated by commas.", max_length=8192)] = ""
     despite_disks: Annotated[bool, field(DESPITE_DISKS)] = False
     with_deleted: Annotated[bool | None, field(absent_vms.WITH_DELETED_HELP)] = None
     replace: Annotated[bool, field(_REPLACE_HELP)] = False

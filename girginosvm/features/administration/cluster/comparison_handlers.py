@@ -51,14 +51,15 @@ def choose_source(node: str, wanted: str | None, verdicts: Mapping[str, Verdict]
         raise SafetyCheckFailed(
             "database-source-unknown",
             phrase("--from-node names this node itself"),
-            hint=phrase("run the command on the node whose database is wrong, and name another one"),
+            hint=phrase("run the command on the node whose database is wrong, and name another node with --from-node"),
         )
     if wanted is None and (own is None or own.state != "odd"):
         raise SafetyCheckFailed(
             "database-source-unknown",
-            phrase("no comparison has shown that the database of this node differs from that of a majority"),
+            phrase("no comparison has shown that the database of this node differs from the database of most nodes"),
             hint=phrase(
-                "see girginosvm doctor; to replace it anyway, name the node with the right one: --from-node NODE"
+                "see girginosvm doctor; to replace the database anyway, name a node whose database is correct: "
+                "--from-node NODE"
             ),
         )
     suitable = {wanted} if wanted else {member for member, verdict in verdicts.items() if verdict.state == "equal"}

@@ -34,7 +34,7 @@ class ReplaceDatabase(AgentRequest, frozen=True, kw_only=True):
     source: Annotated[
         NameOrId | None,
         field(
-            "The node to copy from. Default: one of the majority in the last comparison.",
+            "The node to copy from. Default: a node that agreed with the majority in the last comparison.",
             flag="from-node",
             former_flag="source",
             resource="member",

@@ -117,7 +117,8 @@ class InstallNode(AgentRequest, frozen=True, kw_only=True):
     response=installation_responses.Installations,
 )
 class ListInstallations(AgentRequest, frozen=True, kw_only=True):
-    """Shows those that the connected node has started since its own start. The event log has the results of all."""
+    """Shows the installations that the connected node has begun since its service started. The event log has the
+    results of all installations."""
 
 
 @action(

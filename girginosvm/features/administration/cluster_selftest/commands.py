@@ -24,7 +24,7 @@ _USUAL_VPC_MTU: Final = 1450
 _Networks = Annotated[
     tuple[Annotated[str, msgspec.Meta(min_length=1, max_length=63)], ...],
     field(
-        "Also test this network with public addresses. Each node takes one of them for a moment.",
+        "Also test this network with public addresses. Each node briefly uses one of its addresses.",
         resource="network",
         flag="network",
         separated=True,
@@ -45,9 +45,9 @@ _Networks = Annotated[
     examples=("girginosvm selftest --cluster", "girginosvm selftest --cluster --network public"),
 )
 class StartClusterSelftest(Command, frozen=True, kw_only=True):
-    """Each node tries small VMs in each pool and network, moves and replicates them to the next node, and backs them
-    up to each destination. Other VMs are not touched. The cluster deletes all that the test has created, also if it is
-    interrupted. Exit code: 0 passed, 1 failed, 7 some steps could not be tried."""
+    """Each node runs small test VMs in each pool and network, moves and replicates them to the next node, and backs
+    them up to each destination. Other VMs are not touched. The cluster deletes all that the test has created, even if
+    the test is interrupted. Exit code: 0 passed, 1 failed, 7 some steps could not be tried."""
 
     networks: _Networks = ()
 
@@ -147,6 +147,6 @@ class CancelClusterSelftest(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         run = records.last_run(tx)
         if run is None or run.state != "running":
-            raise Conflict("not-cancellable", phrase("no acceptance test is trying anything now"))
+            raise Conflict("not-cancellable", phrase("no acceptance test is running"))
         progress.cancel(tx, run)
         return {"run": run.id}

@@ -47,7 +47,7 @@ MANIFEST: Final = Feature(
             node=Keep(),
             destination=Delete(),
             join=Block(
-                phrase("the acceptance test has not deleted these yet"),
+                phrase("the acceptance test has not deleted these test objects yet"),
                 hint="girginosvm cluster selftest show",
                 named_by="name",
                 where="kind <> 'repository' AND ?1 <> ''",

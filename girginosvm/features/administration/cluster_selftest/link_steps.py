@@ -31,7 +31,10 @@ async def check_ports(context: NodeContext, link: Link) -> Message:
             phrase(
                 "these ports of {address} are closed: {ports}", address=link.path.destination, ports="; ".join(closed)
             ),
-            phrase("open them on that host and on the way to it; firewalld has the service girginosvm for that"),
+            phrase(
+                "open these ports on that host and in each firewall between the hosts; in firewalld, allow the "
+                "service girginosvm"
+            ),
         )
     return phrase("{count} ports are open", count=len(link.tcp_ports))
 
@@ -50,7 +53,7 @@ async def check_mtu(context: NodeContext, link: Link) -> Message:
             address=link.path.destination,
         )
         raise StepError("failed", says, _mtu_advice())
-    return phrase("MTU {mtu}; {delay} ms there and back", mtu=found.mtu, delay=f"{found.delay_us / 1000:.2f}")
+    return phrase("MTU {mtu}; round-trip time {delay} ms", mtu=found.mtu, delay=f"{found.delay_us / 1000:.2f}")
 
 
 def _mtu_advice() -> Message:

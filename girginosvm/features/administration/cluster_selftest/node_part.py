@@ -87,8 +87,8 @@ class NodePart:
         except HostError as error:
             raise StepError("left-out", error.cause, "journalctl -b --grep 'avc: +denied'") from error
         if found.texts:
-            return phrase("it is {mode}; its denials matter only if another step has failed", mode=found.mode)
-        return phrase("it is {mode}, and has denied nothing", mode=found.mode)
+            return phrase("SELinux is {mode}; its denials matter only if another step has failed", mode=found.mode)
+        return phrase("SELinux is {mode}, and has denied nothing", mode=found.mode)
 
     @contextlib.asynccontextmanager
     async def _case(self, subject: str) -> AsyncIterator[GuestSteps]:
@@ -113,9 +113,9 @@ class NodePart:
 
     def _require_peer(self, peer: HostVersions | None) -> str:
         if peer is None:
-            raise StepError("left-out", phrase("no other node has the pool and can get VMs"))
+            raise StepError("left-out", phrase("no other node both has this pool and accepts new VMs"))
         if peer.id == self._unreachable:
-            raise StepError("left-out", phrase("it needs an earlier step, which has not passed"))
+            raise StepError("left-out", phrase("this step depends on an earlier step that has not passed"))
         return peer.id
 
     async def _try_pool(self, pool: Pool) -> None:
@@ -142,7 +142,7 @@ class NodePart:
 
             async def hand_over() -> Message:
                 if not is_replicated:
-                    raise StepError("left-out", phrase("it needs an earlier step, which has not passed"))
+                    raise StepError("left-out", phrase("this step depends on an earlier step that has not passed"))
                 return await guest.migrate(node if has_moved else self._require_peer(peer))
 
             is_replicated = await self._optional("replication", name, replicate, peer)
@@ -195,7 +195,7 @@ class NodePart:
     def _require_usable(self, network: Network, peer: HostVersions | None) -> None:
         if network.kind == "vpc":
             if peer is None:
-                raise StepError("left-out", phrase("no other node has the pool and can get VMs"))
+                raise StepError("left-out", phrase("no other node both has this pool and accepts new VMs"))
         elif network.project:
             raise StepError("left-out", phrase("it belongs to project {project}", project=network.project))
         elif plan.has_public_addresses(network) and network.id not in self._setup.named_networks:

@@ -72,7 +72,9 @@ class StepRunner:
             return "left-out"
         step = Step(kind=kind, state="running", subject=subject, peer=peer)
         if self.is_skipping:
-            step = replace(step, state="left-out", says=phrase("it needs an earlier step, which has not passed"))
+            step = replace(
+                step, state="left-out", says=phrase("this step depends on an earlier step that has not passed")
+            )
         else:
             await self._report(step)
             step = await self._try(step, work)

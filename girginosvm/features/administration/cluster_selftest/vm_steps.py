@@ -75,9 +75,15 @@ class GuestSteps:
             says = phrase("the guest has booted with UEFI, but its TPM does not work")
             raise StepError("failed", says, "ls /var/log/swtpm/libvirt/qemu; girginosvm doctor logs")
         says = phrase(
-            "the guest reads {found} from its disk, not its marker {marker}", found=found, marker=self._marker
+            "the guest reads {found} from its disk instead of the test marker {marker}",
+            found=found,
+            marker=self._marker,
         )
-        raise StepError("failed", says, phrase("put no data into this pool before you know why; see dmesg"))
+        raise StepError(
+            "failed",
+            says,
+            phrase("do not store data in this pool until you have found the cause; check dmesg for disk errors"),
+        )
 
     async def _compare(self) -> Message:
         self._require_marker((await self._runner.read_guest(self._vm)).marker)

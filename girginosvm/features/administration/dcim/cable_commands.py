@@ -61,7 +61,8 @@ def _store(layout: Layout, cable: StoredCable, event: str) -> Done:
     examples=("girginosvm dcim cable create h1:eth0 sw1:12", "girginosvm dcim cable create h1:psu1 pdu-a:3"),
 )
 class AddCable(LayoutChange, frozen=True, kw_only=True):
-    """Ports have any name, and one cable. `dcim impact` follows network and power cables, but no management cables."""
+    """You can name ports freely. Each port takes one cable. `dcim impact` follows network and power cables, but no
+    management cables."""
 
     a: EndA
     b: EndB

@@ -19,8 +19,10 @@ from girginosvm.features.administration.dcim.records import (
     key_of,
 )
 
-Kind = Annotated[DeviceKind, field("What it is. A UPS counts as a power strip, and a router as a switch.")]
-Side = Annotated[Face, field("The side of the rack that it takes; left, right: half of the width, in the whole depth.")]
+Kind = Annotated[DeviceKind, field("Kind of device. Record a UPS as a power strip, and a router as a switch.")]
+Side = Annotated[
+    Face, field("The side of the rack that the device occupies; left and right mean half the width and the full depth.")
+]
 _COLUMNS: Final = ("kind", "unit", "height", "face", "manufacturer", "model", "serial", "description")
 
 
@@ -150,7 +152,7 @@ class ChangeDevice(LayoutChange, frozen=True, kw_only=True):
     destructive=True,
 )
 class RemoveDevice(LayoutChange, frozen=True, kw_only=True):
-    """Its node stays in the cluster, and loses the failure domain that it had from its place."""
+    """Its node stays in the cluster, and loses the failure domain of the rack."""
 
     device: fields.DeviceRef
     move_votes: fields.MoveVotes = False

@@ -20,7 +20,12 @@ CableRef = Annotated[
     str, field("Cable, by one of its ends or its ID.", resource="cable", min_length=1, max_length=_MAX_REFERENCE)
 ]
 EndA = Annotated[str, field("One end, as DEVICE:PORT.", max_length=_MAX_REFERENCE)]
-EndB = Annotated[str, field("The other end. Between two power strips: the one that feeds.", max_length=_MAX_REFERENCE)]
+EndB = Annotated[
+    str,
+    field(
+        "The other end. Between two power strips, this is the strip that supplies the power.", max_length=_MAX_REFERENCE
+    ),
+]
 
 PlaceName = Annotated[str, field("Name; its case does not matter in commands.", min_length=1, max_length=MAX_NAME)]
 SiteName = Annotated[str, field("Name of the site; it is added if it is new.", min_length=1, max_length=MAX_NAME)]
@@ -31,9 +36,11 @@ RackRow = Annotated[str, field("Row in which the rack stands.", max_length=MAX_N
 Units = Annotated[int, field("Height of the rack in units.", ge=1, le=MAX_UNITS)]
 Unit = Annotated[int, field("Lowest unit, counted from the bottom; 0: none, as for a power strip.", ge=0, le=MAX_UNITS)]
 Height = Annotated[int, field("Height in units.", ge=1, le=MAX_UNITS)]
-NodeName = Annotated[str, field("Name of the node or witness that this server is; empty: none.", max_length=253)]
+NodeName = Annotated[str, field("Name of the node or witness that runs on this server; empty: none.", max_length=253)]
 Manufacturer = Annotated[str, field("Manufacturer.", max_length=MAX_NAME)]
 Model = Annotated[str, field("Model.", max_length=MAX_NAME)]
 Serial = Annotated[str, field("Serial number.", max_length=MAX_NAME)]
 Label = Annotated[str, field("What is written on the cable.", max_length=MAX_NAME)]
-MoveVotes = Annotated[bool, field("Agree that votes move to other nodes, if the new failure domains call for it.")]
+MoveVotes = Annotated[
+    bool, field("Allow the cluster to choose other voting nodes if the new failure domains require that.")
+]

@@ -89,7 +89,7 @@ def _find_target(layout: Layout, text: str) -> _Target:
     if len(found) > 1:
         ids = ", ".join(f"{target.kind} {target.id}" for target in found)
         raise Conflict(
-            "dcim-name-ambiguous", phrase("{name} fits several objects; use an ID: {ids}", name=text, ids=ids)
+            "dcim-name-ambiguous", phrase("{name} matches several objects; use an ID: {ids}", name=text, ids=ids)
         )
     return found[0]
 
@@ -117,7 +117,7 @@ def _affected_customers(reader: Reader, outcomes: list[VmOutcome]) -> list[Affec
 )
 class ShowImpact(Query, frozen=True, kw_only=True):
     """Changes nothing. It follows the recorded power and network cables, and names the nodes, VMs and customers. It
-    also says whether the quorum holds."""
+    also says whether the cluster would keep its quorum."""
 
     computes_long = True
     target: Annotated[str, field("Site, rack or device, by name, site/name or ID.", min_length=1, max_length=300)]

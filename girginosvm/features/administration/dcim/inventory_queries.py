@@ -52,7 +52,7 @@ ORDER BY vm.id, nic, family, text"""
     response=Inventory,
 )
 class ShowInventory(StreamedQuery, frozen=True, kw_only=True):
-    """All parts show the same moment, which the pages of separate lists do not."""
+    """The answer is a consistent view of one moment, unlike separate requests for each list."""
 
     def fetch(self, reader: Reader) -> dict[str, object]:
         return {

@@ -125,7 +125,7 @@ class Layout:
                     a, b = self.ends_of(other)
                     taken, far = (a, b) if other.a_device == device else (b, a)
                     detail = phrase("port {port} already has a cable, to {other}", port=taken, other=far)
-                    hint = phrase("remove that one first: girginosvm dcim cable delete DEVICE:PORT")
+                    hint = phrase("delete that cable first: girginosvm dcim cable delete DEVICE:PORT")
                     raise Conflict("port-has-cable", detail, hint=hint)
 
     def _check_device_name(self, device: StoredDevice) -> None:

@@ -33,7 +33,7 @@ def in_site(layout: Layout, table: DraftTable[InSite], name: str, site: str) -> 
     rows = [row for row in table.where("key", key_of(name)) if not site or layout.site_of(row).key == key_of(site)]
     if len(rows) > 1 and not site:
         names = ", ".join(sorted(layout.full_name(row) for row in rows)[:10])
-        detail = phrase("several sites have a {name}: {names}", name=name, names=names)
+        detail = phrase("the name {name} exists in several sites: {names}", name=name, names=names)
         raise Conflict("dcim-name-ambiguous", detail, hint=phrase("write the site before the name: SITE/NAME"))
     return rows[0] if rows else None
 

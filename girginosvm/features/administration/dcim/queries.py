@@ -116,7 +116,7 @@ class ShowSite(Query, frozen=True, kw_only=True):
     examples=("girginosvm dcim rack list --site dc1 --filter 'row=r1,free_units>=4'",),
 )
 class ListRacks(ListQuery, frozen=True, kw_only=True):
-    """Each with its room and row, and its free units."""
+    """Shows the room, the row and the free units of each rack."""
 
     site: InSite = ""
 
@@ -163,7 +163,7 @@ class ShowRack(Query, frozen=True, kw_only=True):
     examples=("girginosvm dcim device list --rack R03", "girginosvm dcim device list --filter serial=CZ2D1A0B"),
 )
 class ListDevices(ListQuery, frozen=True, kw_only=True):
-    """Each with its place, and with the state of its node."""
+    """Shows the position of each device, and the state of its node."""
 
     site: InSite = ""
     rack: InRack = ""
@@ -181,7 +181,7 @@ class ListDevices(ListQuery, frozen=True, kw_only=True):
     response=responses.DeviceDetails,
 )
 class ShowDevice(Query, frozen=True, kw_only=True):
-    """The name of a node shows where that node is."""
+    """Give the name of a node to see where its host is mounted."""
 
     etag_rows = (("device", "id"),)
     device: DeviceRef
@@ -219,7 +219,7 @@ class ListCables(ListQuery, frozen=True, kw_only=True):
     "GET /v1/dcim/cables/{cable}", cli="dcim cable show", permission="dcim.read", summary="Show a cable", response=Cable
 )
 class ShowCable(Query, frozen=True, kw_only=True):
-    """Either end names it: `dcim cable show sw1:12`."""
+    """Name the cable by either of its ends: `dcim cable show sw1:12`."""
 
     etag_rows = (("cable", "id"),)
     cable: CableRef

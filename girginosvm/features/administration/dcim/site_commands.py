@@ -37,7 +37,7 @@ def _store(layout: Layout, site: StoredSite, event: str) -> Done:
     examples=('girginosvm dcim site create --name dc1 --postal-address "Esenyurt, İstanbul"',),
 )
 class AddSite(LayoutChange, frozen=True, kw_only=True):
-    """A site is a data center or a server room. `dcim rack create` also adds one, if its name is new."""
+    """A site is a data center or a server room. `dcim rack create` also adds a site if you give a new site name."""
 
     name: PlaceName
     address: Address = ""

@@ -42,4 +42,6 @@ def refuse_moving_votes(layout: Layout) -> None:
             "vote to {name}. No VM stops for that",
             name=name,
         )
-        raise SafetyCheckFailed("dcim-moves-votes", detail, hint=phrase("to agree, repeat it with --move-votes"))
+        raise SafetyCheckFailed(
+            "dcim-moves-votes", detail, hint=phrase("to allow that, repeat the command with --move-votes")
+        )

@@ -49,8 +49,8 @@ class CheckPackages(Command, frozen=True, kw_only=True):
     examples=("girginosvm node packages set --daily", "girginosvm node packages set --no-daily"),
 )
 class SetPackageCheck(Command, frozen=True, kw_only=True):
-    """It is off at first. While it is on, each host contacts its repositories every 24 hours, beginning now. Waiting
-    packages, needed reboots and VMs with an old QEMU then raise alerts."""
+    """The check is off by default. While it is on, each host contacts its repositories every 24 hours, beginning now.
+    Waiting packages, needed reboots and VMs with an old QEMU then raise alerts."""
 
     daily: Annotated[bool, field("Check each day.")]
 

@@ -54,8 +54,8 @@ class UpgradeForecast:
                 lacking.append(name)
         if ahead:
             yield phrase(
-                "the DRBD module that waits on {names} is built for a kernel that is not among the chosen packages, "
-                "so dnf may leave it out",
+                "the DRBD module that is available for {names} is built for a kernel that is not among the "
+                "chosen packages, so dnf may skip the module",
                 names=", ".join(ahead),
             )
         if losing:
@@ -66,8 +66,9 @@ class UpgradeForecast:
             )
         if lacking:
             yield phrase(
-                "no DRBD module waits for the new minor release of the kernel on {names}; if the present one does "
-                "not fit, the run stops before the reboot. To patch the rest, exclude kernel*",
+                "no DRBD module is available for the new minor release of the kernel on {names}; if the "
+                "installed module does not fit that kernel, the run stops before the reboot. To install only "
+                "the other packages, exclude kernel*",
                 names=", ".join(lacking),
             )
 

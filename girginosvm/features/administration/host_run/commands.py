@@ -25,7 +25,7 @@ def _changed(tx: Tx, run: Run) -> HostRunChanged:
     "POST /v1/host-run/pause",
     cli="node upgrade pause",
     permission="host.manage",
-    summary="Let no further host begin its turn",
+    summary="Pause an upgrade, reboot or change of hosts after the present host",
     audit="pause the run on the hosts",
     response=HostRunChanged,
     levels=(4,),
@@ -52,10 +52,15 @@ class PauseHostRun(Command, frozen=True, kw_only=True):
     levels=(4, 5),
 )
 class ResumeHostRun(Command, frozen=True, kw_only=True):
-    """After a stop, the hosts that are not done check again what they need. The one that has failed goes first."""
+    """After a stop, the hosts that are not done check again what they need. The host that has failed goes first."""
 
     accept_missing: Annotated[
-        bool, field("Go on without what the stopped host lacks, because that is gone for good.", since=2)
+        bool,
+        field(
+            "Continue without the VMs, pools, bridges, devices or copies that the host lacks. Use it only if "
+            "they are permanently gone.",
+            since=2,
+        ),
     ] = False
 
     def apply(self, tx: Tx) -> HostRunChanged:

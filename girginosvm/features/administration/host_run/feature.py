@@ -55,7 +55,7 @@ MANIFEST: Final = Feature(
         "host_run.turn-ended": "node {node} has ended its turn in the run on the hosts",
         "host_run.paused": "the run on the hosts was paused",
         "host_run.resumed": "the run on the hosts continues",
-        "host_run.missing-accepted": "the run on the hosts continues without these things of node {node}: {names}",
+        "host_run.missing-accepted": "the run on the hosts continues, although node {node} lacks: {names}",
         "host_run.stopped": "the run on the hosts has stopped: {why}",
         "host_run.cancel-asked": "the run on the hosts ends after the present step",
         "host_run.cancelled": "the run on the hosts was cancelled",

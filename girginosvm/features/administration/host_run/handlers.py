@@ -34,7 +34,7 @@ from girginosvm.state.versions import since
 
 
 def _refuse_exclusions(reader: Reader) -> None:
-    detail = phrase("packages can be excluded when all nodes have been upgraded")
+    detail = phrase("packages can be excluded only after girginosvm has been updated on all nodes")
     raise Conflict("level-low", detail, hint="girginosvm status")
 
 
@@ -48,7 +48,9 @@ def _ends_with_test(reader: Reader, *, wish: bool | None) -> bool:
     if wish is None:
         return is_safeguard_on(reader, "upgrade-test") and last_pass(reader) is not None
     if wish and "upgrade-test" not in available_safeguards(reader):
-        detail = phrase("an upgrade of hosts can end with the acceptance test when all nodes have been upgraded")
+        detail = phrase(
+            "an upgrade of hosts can end with the acceptance test only after girginosvm has been updated on all nodes"
+        )
         raise Conflict("level-low", detail, hint="girginosvm status")
     return wish
 

@@ -56,7 +56,7 @@ class Reboot(HostWork):
         deadline_ms = context.clock.monotonic_ms() + _DRBD_START_MS
         while await self._has_copies() and not await context.host.replicas.observe():
             if context.clock.monotonic_ms() >= deadline_ms:
-                detail = phrase("DRBD runs none of its copies of replicated disks")
+                detail = phrase("DRBD has started none of the replicated disks on this host")
                 raise HostError("host-unhealthy", detail, hint="girginosvm ha status --replicas")
             await asyncio.sleep(_POLL_S)
 

@@ -21,7 +21,7 @@ from girginosvm.hypervisor.packages.kernels import is_drbd_module, is_kernel_par
 from girginosvm.hypervisor.packages.versions import version_key
 
 _MAX_REASONS: Final = 20  # of dnf, so that a turn has room for them
-_GIVEN_UP: Final = phrase("this kernel was booted once and given up, so no later run boots it")
+_GIVEN_UP: Final = phrase("a run was cancelled after it had booted this kernel, so later runs do not boot it")
 
 
 class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):

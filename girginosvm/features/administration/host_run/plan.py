@@ -92,7 +92,7 @@ def decide(run: Run, turns: Sequence[Turn], facts: Facts) -> Decision:
     why = phrase(
         "nothing has changed for {minutes} minutes: {reason}",
         minutes=decision.limit_ms // _MINUTE_MS,
-        reason=decision.why or phrase("it has not reported the end of its step"),
+        reason=decision.why or phrase("the host has not reported the end of its step"),
     )
     return Decision("stop", decision.node, why, decision.code or "host-run-stalled")
 
@@ -147,7 +147,9 @@ def _await_start(run: Run, facts: Facts) -> Decision:
     if run.state == "paused" or late_ms < 0:
         return Decision("wait", limit_ms=None)
     if late_ms > START_LIMIT_MS:
-        return Decision("stop", why=phrase("it could not begin within an hour of its time"), code="host-run-stalled")
+        return Decision(
+            "stop", why=phrase("the run could not begin within an hour of its scheduled time"), code="host-run-stalled"
+        )
     return Decision("begin")
 
 

@@ -54,7 +54,10 @@ class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
     ] = ()
     reboot_only: Annotated[bool, field("Install nothing; reboot the hosts that need it.")] = False
     at: Annotated[
-        str, field("Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00; without a zone: UTC.", max_length=64)
+        str,
+        field(
+            "Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00. The default time zone is UTC.", max_length=64
+        ),
     ] = ""
     stop_unmovable: StopUnmovable = False
     test: Annotated[
@@ -93,7 +96,7 @@ class RebootHost(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm node poweroff h2",),
 )
 class PowerOffHost(AgentRequest, frozen=True, kw_only=True):
-    """girginosvm cannot switch it on again. The node stays in maintenance until `node maintenance off`."""
+    """girginosvm cannot switch the host on again. The node stays in maintenance until `node maintenance off`."""
 
     idempotent: ClassVar[bool] = True
 
@@ -111,6 +114,6 @@ class PowerOffHost(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm node run status --log h2",),
 )
 class ShowUpgradeOutput(AgentRequest, frozen=True, kw_only=True):
-    """The host itself has the output, so it must be reachable."""
+    """The output is stored on the host, so the host must be reachable."""
 
     node: Node

@@ -127,23 +127,26 @@ def _takeover_notes(reader: Reader, start: StartHostRun, turns: Sequence[Turn]) 
     run = find_run(reader)
     if start.kind != "poweroff" and run and run.state in ENDED:
         for turn in (turn for turn in turns if turn.cordon_at_ms):
-            yield phrase("a cancelled run has left {node} in maintenance; that ends with its turn", node=turn.name)
+            yield phrase(
+                "a cancelled run has left {node} in maintenance; this run ends the maintenance after that host's turn",
+                node=turn.name,
+            )
 
 
 def _notes(start: StartHostRun, hosts: Sequence[PlannedHost], facts: plan.Facts) -> Iterator[Message]:
     nodes = facts.cluster.nodes
     if start.kind == "upgrade":
-        yield phrase("the plan follows each host's last check for packages; the run begins with a new one")
+        yield phrase("the plan is based on each host's last check for packages; the run begins with a new check")
     if closing_test.is_wanted(Run(id="", kind=start.kind, state="checking", options=start.options)):
         yield phrase("the run ends with the steps of the acceptance test that its packages concern")
     if all(host.restarts is False for host in hosts):
         return
     if len(nodes) == 1:
-        yield phrase("this is the only node: panel, API and alerts do not work while it is away")
+        yield phrase("this is the only node: panel, API and alerts do not work while its host is down")
     elif sum(node.is_voter for node in nodes) == 2:
-        yield phrase("only two nodes vote: while one is away, the other one votes alone, and must not fail")
+        yield phrase("only two nodes vote: while one node is down, the other node votes alone, and must not fail")
     if why := protection_obstacle(facts.cluster):
-        yield phrase("it may have to wait: {reason}", reason=why)
+        yield phrase("the run may have to wait: {reason}", reason=why)
     yield from islice(_downtime_notes(hosts, facts), _MAX_REASONS)
 
 
@@ -155,7 +158,7 @@ def _downtime_notes(hosts: Sequence[PlannedHost], facts: plan.Facts) -> Iterator
                 "{reason}; the run does not wait, since the safeguard ceph-redundancy is off", reason=obstacle.why
             )
         elif obstacle.code not in (*_REFUSING, "two-voters"):
-            yield phrase("it may have to wait: {reason}", reason=obstacle.why)
+            yield phrase("the run may have to wait: {reason}", reason=obstacle.why)
 
 
 def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn], facts: plan.Facts) -> None:
@@ -165,7 +168,9 @@ def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn]
     service.require_nothing_running(reader)
     for turn in turns:
         if why := plan.absence(turn, facts):
-            raise Conflict("node-unheard", why, hint=phrase("wait for its return, or name only other nodes"))
+            raise Conflict(
+                "node-unheard", why, hint=phrase("wait until the node is reachable again, or name only other nodes")
+            )
     for turn in turns:
         for obstacle in facts.obstacles_of(turn.node) if turn.restarts else ():
             if obstacle.code in _REFUSING:

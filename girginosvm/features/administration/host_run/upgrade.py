@@ -98,7 +98,7 @@ class Upgrade(Reboot):
         kernel, software = read_choice(self.turn.details).kernel, await self.observe_intact()
         if self.turn.restarts and kernel not in ("", software.running_kernel):
             detail = phrase(
-                "it runs the kernel {running}: {new} has not booted, or the host was reset afterwards",
+                "the host runs the kernel {running}: either {new} did not boot, or the host was reset afterwards",
                 running=software.running_kernel,
                 new=kernel,
             )

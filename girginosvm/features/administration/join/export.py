@@ -55,7 +55,11 @@ def data_left_out(
 ) -> tuple[Message, ...]:
     """Return a text for each VM whose rows do not all fit into a log entry."""
     return tuple(
-        phrase("VM {name} has too much data to bring it along: {tables}", name=vm.name, tables=vm.left_out)
+        phrase(
+            "VM {name} has too many database records to be transferred with its node: {tables}",
+            name=vm.name,
+            tables=vm.left_out,
+        )
         for vm in joining_vms(reader, holdings, node, decrypt)
         if vm.left_out
     )

@@ -65,7 +65,7 @@ class EnableModule(_ModuleCommand, frozen=True, kw_only=True):
     examples=("girginosvm cluster module set --no-enabled vpc",),
 )
 class DisableModule(_ModuleCommand, frozen=True, kw_only=True):
-    """It then refuses new objects. A module that has objects cannot be disabled."""
+    """Commands that create objects of the module are then refused. A module that is in use cannot be disabled."""
 
     def apply(self, tx: Tx) -> Module:
         if names := first_objects(tx, self.name, _MAX_NAMES + 1):
@@ -89,8 +89,8 @@ class DisableModule(_ModuleCommand, frozen=True, kw_only=True):
     ),
 )
 class SetLicence(_ModuleCommand, frozen=True, kw_only=True):
-    """The licence is checked on the node, without any connection. It replaces the one before. In REST, the body
-    may also be the file itself."""
+    """The licence is checked on the node, without contacting a server. It replaces the previous licence. In REST, the
+    body may also be the file itself."""
 
     body_field: ClassVar[str] = "document"
 
@@ -123,7 +123,10 @@ class SetLicence(_ModuleCommand, frozen=True, kw_only=True):
 def verified_terms(key: service.VendorKey | None, document: str) -> licences.Terms:
     """Return the terms of a licence file. Raises a problem unless the owner of the key has signed them."""
     if key is None:
-        detail = phrase("the cluster has no vendor's key to check a licence with; without one, all modules are free")
+        detail = phrase(
+            "the licence cannot be checked, because the cluster has no vendor's key; without such a key, all "
+            "modules are free"
+        )
         raise Conflict("licence-key-missing", detail, hint="girginosvm cluster module key set --file vendor.pub")
     licence = licences.parse(document)
     if not licence.is_signed_by(key.public_key):
@@ -172,7 +175,7 @@ class SetVendorKey(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class RemoveVendorKey(Command, frozen=True, kw_only=True):
-    """The licences stay, and count again when the same key is set."""
+    """The licences stay, and are valid again when the same key is set."""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         tx.execute("DELETE FROM module_key")

@@ -66,7 +66,7 @@ class NetworkChanger:
         async with self._lock:
             await self._recover()
             if self._was_interrupted:  # the change may have been the cause, so an administrator decides
-                raise _undone(phrase("the host or girginosvm restarted before it was confirmed"))
+                raise _undone(phrase("the host or girginosvm restarted before the change was confirmed"))
             try:
                 if change := await prepare_change(self._context, options):
                     await self._try(change)

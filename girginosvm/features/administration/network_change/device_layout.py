@@ -174,7 +174,8 @@ class _Layout:
             self._set(name, bond_mode=mode)
 
     def set_mtu(self, name: str, mtu: int) -> None:
-        """Give the MTU to a device and all that it is joined with. A VLAN on these keeps the one that it has."""
+        """Give the MTU to a device and all that are connected to the device. A VLAN on these keeps the one that it
+        has."""
         for each in self._with_ports(self._top(self._get(name).name)):
             self._set(each, mtu=mtu)
         for vlan in self._vlans():
@@ -228,7 +229,7 @@ class _Layout:
             (self._present[port] for port in device.ports), key=lambda port: (not port.has_link, port.mac != device.mac)
         )
         if spec.addresses_from and not ports:
-            raise refusal(phrase("{name} has no port that could take its addresses", name=name))
+            raise refusal(phrase("{name} has no port to which its IP addresses could move", name=name))
         del self._specs[name]
         for port in ports:
             self._set(port.name, controller="")

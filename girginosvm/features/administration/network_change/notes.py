@@ -20,7 +20,7 @@ def describe_change(change: HostChange, devices: Iterable[NetworkDevice], node_n
         for address in device.addresses:
             if address in change.dropped_leases:
                 yield phrase(
-                    "on {node}, {name} gives up its lease of {address}",
+                    "on {node}, {name} releases its DHCP lease of {address}",
                     node=node_name,
                     name=device.name,
                     address=address,

@@ -30,14 +30,18 @@ def read_request(reader: Reader, request: Request) -> tuple[dict[str, str], Chan
         "SELECT id, name FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) ORDER BY name, id"
     )
     if not names.keys() >= set(request.nodes):
-        raise _invalid("nodes", phrase("the network of a witness is changed with the tools of its host"))
+        raise _invalid(
+            "nodes", phrase("girginosvm does not change the network of a witness; use the tools of its host")
+        )
     chosen = {node: name for node, name in names.items() if request.all or node in request.nodes}
     _require_host_devices(request.device)
     if isinstance(request, DeleteHostInterface):
         return chosen, ChangeOptions(device=request.device, deletes=True)
     _require_host_devices(*request.bond, request.bridge)
     if request.bridge and (request.bond or request.mode):
-        raise _invalid("bridge", phrase("a device is a bond or a bridge; set the bond first, and then the bridge"))
+        raise _invalid(
+            "bridge", phrase("a device cannot be both a bond and a bridge; create the bond first, and then the bridge")
+        )
     if not (request.bond or request.bridge or request.mode or request.mtu or request.replication_address):
         raise _invalid("bond", phrase("give --bond, --mode, --bridge-port, --mtu or --replication-address"))
     addresses = _addresses(request.replication_address, list(chosen))

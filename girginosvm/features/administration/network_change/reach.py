@@ -135,7 +135,7 @@ def _silence(check: NetworkCheck) -> Message:
 
 def _small_packets(check: NetworkCheck) -> Message:
     return phrase(
-        "packets of {needed} bytes do not reach {target} in network {network}, while those of {largest} do",
+        "packets of {needed} bytes do not reach {target} in network {network}, but packets of {largest} bytes do",
         needed=check.needed_bytes,
         target=check.target,
         network=check.network,

@@ -42,8 +42,8 @@ KeepVms = Annotated[
     ),
 )
 class SetHostInterface(AgentRequest, frozen=True, kw_only=True):
-    """The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before
-    undoes the change, and the run stops. The addresses of a card move to its bond or bridge, and further cards give
+    """The hosts change one after the other, each while its VMs are elsewhere. A host that loses connectivity through
+    the change undoes it, and the run stops. The addresses of a card move to its bond or bridge, and further cards give
     up their DHCP leases. `node run status`, `resume` and `cancel` control the run."""
 
     idempotent: ClassVar[bool] = True
@@ -68,7 +68,7 @@ class SetHostInterface(AgentRequest, frozen=True, kw_only=True):
     ] = ""
     mtu: Annotated[
         Annotated[int, msgspec.Meta(ge=1280, le=9216)] | None,
-        field("MTU in bytes, also for the cards, bond and bridge that it is joined with."),
+        field("MTU in bytes, also for the cards, bond and bridge that are connected to the device."),
     ] = None
     replication_address: Annotated[
         str,
@@ -94,7 +94,8 @@ class SetHostInterface(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm node interface delete bond0 --node h2",),
 )
 class DeleteHostInterface(AgentRequest, frozen=True, kw_only=True):
-    """One of its ports gets its addresses, or its place in a bridge. The hosts change as with `node interface set`."""
+    """The IP addresses of the deleted device, or its place in a bridge, pass to one of its ports. The hosts change as
+    with `node interface set`."""
 
     idempotent: ClassVar[bool] = True
 

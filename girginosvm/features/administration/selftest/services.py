@@ -23,7 +23,7 @@ _POLL_S: Final = 0.1
 async def try_worker(context: NodeContext) -> tuple[StepState, str]:
     """Run one job in a worker."""
     await context.workers.run(TryWorker(str(context.settings.path("storage"))))
-    return "ok", "it has reached the default pool, and run qemu-img without rights"
+    return "ok", "a worker has accessed the default pool, and has run qemu-img without privileges"
 
 
 async def try_disk_scan(context: NodeContext) -> tuple[StepState, str]:

@@ -32,7 +32,8 @@ def _confirmed_error(update: Update) -> Conflict:
             old=update.from_release,
         ),
         hint=phrase(
-            "a release that corrects the fault loses nothing: girginosvm update check; keep the backup {backup}",
+            "to lose no data, update to a release that corrects the fault: girginosvm update check; keep the "
+            "backup {backup}",
             backup=update.backup,
         ),
     )
@@ -49,8 +50,8 @@ def _confirmed_error(update: Update) -> Conflict:
     levels=(3, 4),
 )
 class RollBackUpdate(Command, frozen=True, kw_only=True):
-    """It goes node by node, as the update did, and loses nothing. It is possible until the feature level rises, which
-    waits for `update confirm`. A turn that has begun ends first."""
+    """The rollback goes node by node, as the update did, and loses no data. It is possible until the feature level
+    rises, and the level does not rise before the update is confirmed. A turn that has begun ends first."""
 
     def apply(self, tx: Tx) -> UpdateChanged:
         update = service.require_last_update(tx)
@@ -110,7 +111,7 @@ class ResumeUpdate(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> UpdateChanged:
         update = find_update(tx)
         if update is None or service.find_stoppage(tx) is None:
-            raise Conflict("update-none", phrase("no update is stopped"), hint=service.STATUS_HINT)
+            raise Conflict("update-none", phrase("there is no stopped update to resume"), hint=service.STATUS_HINT)
         require_no_run_at_work(tx)
         for row in node_updates(tx):
             if row.state in ("pending", "ready", "failed"):
@@ -132,8 +133,8 @@ class ResumeUpdate(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class AbandonUpdate(Command, frozen=True, kw_only=True):
-    """A turn that has begun continues to its end. The feature level is no longer held, and `update apply` is possible.
-    If only nodes are left that were unreachable, it gives up just those."""
+    """A turn that has begun continues to its end. Afterwards the feature level can rise, and `update apply` is possible
+    again. If only unreachable nodes still lack the release, the update just stops waiting for these nodes."""
 
     def apply(self, tx: Tx) -> UpdateChanged:
         update = service.require_last_update(tx)
@@ -163,7 +164,8 @@ class AbandonUpdate(Command, frozen=True, kw_only=True):
     examples=("girginosvm update mirror set https://mirror.example.net/girginosvm",),
 )
 class SetUpdateMirror(Command, frozen=True, kw_only=True):
-    """It is contacted only by `update check` and `update apply`. It needs no trust: its files are signed."""
+    """Only `update check` and `update apply` contact the mirror. You need not trust the mirror, because its files are
+    signed."""
 
     url: Annotated[
         str,

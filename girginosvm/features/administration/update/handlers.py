@@ -187,7 +187,7 @@ def _notes(outdated: list[plan.NodeFacts], facts: plan.Facts) -> list[Message]:
         plan.protection_obstacle(facts),
         *(plan.obstacle(node, facts) for node in outdated if node.is_reachable),
     )
-    return notes + [phrase("it may have to wait: {reason}", reason=why) for why in obstacles if why][:3]
+    return notes + [phrase("the run may have to wait: {reason}", reason=why) for why in obstacles if why][:3]
 
 
 async def keep_upload(context: NodeContext, file: Path) -> responses.UploadedBundle:

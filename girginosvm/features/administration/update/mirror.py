@@ -55,7 +55,9 @@ async def download(url: str) -> AsyncGenerator[bytes, None]:
             while chunk := await asyncio.to_thread(response.read, _CHUNK_BYTES):
                 yield chunk
     except SafetyCheckFailed as error:
-        detail = phrase("{url} is at an address that no mirror may have, such as a link-local one", url=url)
+        detail = phrase(
+            "{url} resolves to an address that is not allowed for a mirror, such as a link-local address", url=url
+        )
         raise SafetyCheckFailed("update-mirror-address", detail, hint=_SET_HINT) from error
     except HostError as error:  # the client's codes lead to pages about images
         if error.code == "mirror-refused":
@@ -83,7 +85,7 @@ async def read_list(context: NodeContext, mirror: str) -> ReleaseList:
         raise SafetyCheckFailed(
             "release-expired",
             phrase(
-                "the mirror's list of releases expired on {date}, so it may withhold newer ones",
+                "the mirror's list of releases expired on {date}, so newer releases may be missing from it",
                 date=rfc3339(listed.expires_ms)[:10],
             ),
             hint=phrase("check this host's clock, and bring the mirror up to date; or use: update apply --file BUNDLE"),

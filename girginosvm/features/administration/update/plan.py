@@ -83,7 +83,9 @@ def next_step(update: Update, facts: Facts) -> Step:
     idle_ms = facts.now_ms - max(update.changed_at_ms, facts.watched_since_ms)
     step = _decide(update, facts, idle_ms)
     if step.kind == "wait" and step.why and update.state in RUNNING and idle_ms >= WAIT_LIMIT_MS:
-        return Step("stop", why=phrase("it has waited for an hour: {reason}", reason=step.why), code="update-stalled")
+        return Step(
+            "stop", why=phrase("the update has waited for an hour: {reason}", reason=step.why), code="update-stalled"
+        )
     return step
 
 
@@ -114,7 +116,9 @@ def _confirm(facts: Facts) -> Step:
     """A node that is away may be so because of the release. A new leader does not know at once which ones are."""
     counted = [node for node in facts.nodes if node.state != "skipped"]
     if absent := [node for node in counted if node.state != "done" or not node.is_reachable]:
-        why = phrase("it does not confirm itself while these nodes are unreachable: {names}", names=names(absent))
+        why = phrase(
+            "the update is not confirmed automatically while these nodes are unreachable: {names}", names=names(absent)
+        )
         return Step("wait", why=why)
     return Step("confirm" if facts.now_ms - facts.watched_since_ms >= RETURN_PATIENCE_MS else "wait")
 
@@ -124,7 +128,9 @@ def _watch_turns(turns: Sequence[NodeFacts], facts: Facts) -> Step:
     if not late:
         obstacles = (obstacle(node, facts, waits_for_backups=False) for node in turns if not node.step)
         return Step("wait", why=next(filter(None, obstacles), None))
-    why = phrase("it has not reported the end of its turn within {minutes} minutes", minutes=TURN_LIMIT_MS // 60_000)
+    why = phrase(
+        "the node has not reported the end of its turn within {minutes} minutes", minutes=TURN_LIMIT_MS // 60_000
+    )
     return Step("give-up", tuple(node.id for node in late), why, "update-node-silent")
 
 

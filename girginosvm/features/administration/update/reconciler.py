@@ -174,7 +174,9 @@ class _Part:
         update, row = await context.read(lambda reader: (find_update(reader), find_node_update(reader, context.node)))
         is_wanted = update is not None and update.state != "abandoned" and update.is_rollback == own.is_rollback
         if not is_wanted or row is None or (row.request, row.state) != (own.request, "turn"):
-            raise Conflict("update-turn-missed", phrase("its turn was over before it could begin"))
+            raise Conflict(
+                "update-turn-missed", phrase("the node's turn was withdrawn before the installation could begin")
+            )
 
     async def _obstacle(self) -> Message | None:
         """Return why this node cannot restart. Things may have changed since the leader has given it the turn."""

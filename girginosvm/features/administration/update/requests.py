@@ -44,14 +44,17 @@ class ApplyUpdate(AgentRequest, frozen=True, kw_only=True):
     bundle: Annotated[
         str,
         field(
-            "Instead of the mirror: the checksum of a bundle that was uploaded to this node. --file does both.",
+            "Instead of the mirror: the checksum of a bundle that was uploaded to this node. --file uploads a "
+            "bundle and sets this option.",
             pattern=r"^([0-9a-f]{64})?$",
             pattern_help="64 hexadecimal digits",
         ),
     ] = ""
     force: Annotated[bool, field("Update although `doctor` has critical findings.")] = False
-    hold: Annotated[bool, field("Keep the rollback until `update confirm`, instead of for 24 hours.")] = False
-    dry_run: Annotated[bool, field("Verify the release and show the turns; change nothing.")] = False
+    hold: Annotated[
+        bool, field("Keep a rollback possible until you run `update confirm`, instead of for 24 hours.")
+    ] = False
+    dry_run: Annotated[bool, field("Verify the release and show the order of the nodes; change nothing.")] = False
 
 
 @action(

@@ -51,8 +51,8 @@ class JoinCluster(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm cluster join --witness --center https://192.0.2.10:1997 --token-file - <<< ops-...",),
 )
 class AddWitness(AgentRequest, frozen=True, kw_only=True):
-    """A cluster with only two voting nodes accepts no changes while one of them is down. With a witness as the third
-    one it does. Any small host with the setting `witness = true` is enough."""
+    """A cluster with only two voting nodes accepts no changes while one of them is down. A witness adds a third vote,
+    so that changes remain possible. Any small host with the setting `witness = true` is enough."""
 
     center: Annotated[str, field("Address of any node of the cluster: https://HOST:PORT.", max_length=300)]
     token: Annotated[

@@ -234,7 +234,7 @@ class CordonNode(Command, frozen=True, kw_only=True):
     response=CordonState,
 )
 class UncordonNode(Command, frozen=True, kw_only=True):
-    """During maintenance or a drain, the node gets new VMs only after these have ended, too."""
+    """During maintenance or a drain, the node gets new VMs only after the maintenance or the drain has ended, too."""
 
     node: Node
 
@@ -373,8 +373,8 @@ class NodeTags(msgspec.Struct, frozen=True):
     examples=("girginosvm node set h2 --tag istanbul,nvme",),
 )
 class SetNodeTags(Command, frozen=True, kw_only=True):
-    """They replace the present ones. No VM is moved. Tenants see only the tags that are locations of their plans or
-    VMs."""
+    """The given tags replace the node's present tags. No VM is moved. Tenants see only the tags that are locations of
+    their plans or VMs."""
 
     node: Node
     tags: Annotated[

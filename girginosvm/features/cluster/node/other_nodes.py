@@ -22,7 +22,9 @@ AnswerT = TypeVar("AnswerT")
 async def older_release(context: NodeContext, node: str) -> Conflict:
     """Return the error for a valid request that another node has not understood."""
     name = await context.read(lambda reader: node_name(reader, node))
-    return Conflict("level-low", phrase("node {name} has an older release, which cannot answer this", name=name))
+    return Conflict(
+        "level-low", phrase("node {name} runs an older release, which does not support this request", name=name)
+    )
 
 
 async def ask_node(

@@ -69,7 +69,9 @@ class _OwnEntries:
                 self._problem = await self._attempt()
                 self._ended = self._begun
             if self._problem is not None:
-                detail = phrase("this node may not know the newest requests: {reason}", reason=self._problem.cause)
+                detail = phrase(
+                    "this node cannot confirm that its database is up to date: {reason}", reason=self._problem.cause
+                )
                 raise Unavailable("start-unsure", detail, retry_after_s=10) from self._problem
 
     async def _attempt(self) -> Problem | None:

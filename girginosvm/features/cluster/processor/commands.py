@@ -42,7 +42,7 @@ def _set_default(tx: Tx, model: str) -> DefaultCpuModel:
 )
 class SetDefaultCpuModel(Command, frozen=True, kw_only=True):
     """With a model that all nodes offer, VMs can move between hosts of different generations. Existing VMs keep their
-    model; `vm set --cpu-model default` gives this one to a VM."""
+    model; `vm set --cpu-model default` gives the new model to an existing VM."""
 
     cpu_model: Annotated[service.QemuName, field("CPU model, as `node list --cpu-models` shows it, or host.")]
 
@@ -80,13 +80,14 @@ class ResetDefaultCpuModel(Command, frozen=True, kw_only=True):
     ),
 )
 class IgnoreCpuFeatures(Command, frozen=True, kw_only=True):
-    """It holds for each migration, also in a maintenance or an upgrade of hosts, and for saved memory. A guest that
-    uses such a feature crashes on a node that lacks it. `vm migrate --ignore-cpu-features` is for a single VM."""
+    """The setting applies to every migration, including those of a maintenance or an upgrade of hosts, and for saved
+    memory. A guest that uses such a feature crashes on a node that lacks it. `vm migrate --ignore-cpu-features` is for
+    a single VM."""
 
     features: Annotated[
         tuple[_FeatureName, ...],
         field(
-            'Features as a refusal names them, instead of the present ones; "": none.',
+            'CPU features to ignore, as a refused migration names them. They replace the present list; "": none.',
             max_length=200,
             flag="feature",
             separated=True,

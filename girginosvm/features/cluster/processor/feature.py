@@ -43,6 +43,8 @@ MANIFEST: Final = Feature(
         "processor.features-lost": "the processor of node {name} no longer has these features: {features}",
         "processor.features-ignored": "guests may move to nodes that lack these CPU features: {features}",
         "processor.features-compared": "guests move only to nodes that have all their CPU features again",
-        "vm.cpu-features-ignored": "VM {name} moves to node {node}, although that lacks these CPU features: {features}",
+        "vm.cpu-features-ignored": (
+            "VM {name} moves to node {node}, although that node lacks these CPU features: {features}"
+        ),
     },
 )

@@ -26,8 +26,8 @@ from girginosvm.state.reader import Reader
     response=CpuModels,
 )
 class ListCpuModels(Query, frozen=True, kw_only=True):
-    """The first one has the most features of those that all nodes offer. A VM with such a model can move between all
-    nodes whose processors are of one vendor. Guests with AlmaLinux 10 need the level x86-64-v3."""
+    """Of the models that all nodes offer, the model with the most features is listed first. A VM with such a model can
+    move between all nodes whose processors are of one vendor. Guests with AlmaLinux 10 need the level x86-64-v3."""
 
     def fetch(self, reader: Reader) -> CpuModels:
         return CpuModels(overview.offered_models(reader))

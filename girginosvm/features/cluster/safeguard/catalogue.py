@@ -43,12 +43,15 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
     ),
     "ceph-redundancy": Safeguard(
         level=5,
-        rule="a run on the hosts restarts no host of Ceph while Ceph lacks redundancy",
-        risk="if Ceph runs on these hosts, a run can restart one that Ceph cannot spare, which stops all its disks",
+        rule="an upgrade or reboot of hosts does not restart a host that runs Ceph while Ceph lacks redundancy",
+        risk=(
+            "if Ceph runs on these hosts, an upgrade or reboot can restart a host that Ceph needs, which blocks all "
+            "disks on Ceph"
+        ),
     ),
     "device-driver": Safeguard(
         level=5,
-        rule="no VM gets a card that a driver of its host has",
+        rule="no VM gets a PCI card that is bound to a driver of its host",
         risk="a VM can get a card that its host needs, such as a network card without a link",
     ),
     "join-level": Safeguard(
@@ -58,8 +61,8 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
     ),
     "last-write": Safeguard(
         level=5,
-        rule="after a boot, a replicated VM waits for the other copy if that may have its last writes",
-        risk="a replicated VM can lose its last writes if its host boots while the other host stays away",
+        rule="after a boot, a replicated VM waits for the other copy if that copy may have the VM's last writes",
+        risk="a replicated VM can lose its last writes if its host boots while the other host is still down",
     ),
     "nested-vms": Safeguard(
         level=5,
@@ -73,7 +76,7 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
     ),
     "start-rules": Safeguard(
         level=5,
-        rule="a hard placement rule refuses the start of a VM on a node that it forbids",
+        rule="a VM cannot be started on a node that a hard placement rule forbids",
         risk="a VM can be started on a node that a hard placement rule forbids, with only a warning",
     ),
     "team-limits": Safeguard(
@@ -83,13 +86,16 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
     ),
     "operator-decisions": Safeguard(
         level=5,
-        rule="teams and tenants cannot end the security groups, protections, migrations and deletions of an operator",
+        rule=(
+            "teams and tenants cannot undo the security groups, delete protection, migrations and deletions that an "
+            "operator has set or requested"
+        ),
         risk="a team can take its VM out of a security group, end its delete protection, or cancel its migration",
     ),
     "team-offers": Safeguard(
         level=5,
         rule="a team uses only the networks, pools, plans, devices, images and destinations that are offered to it",
-        risk="each team can use all networks, pools, plans and destinations that no project owns, also your own",
+        risk="each team can use all networks, pools, plans and destinations that no project owns, including your own",
     ),
     "upgrade-test": Safeguard(
         level=5,
@@ -99,6 +105,9 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
     "vlan-trunk": Safeguard(
         level=5,
         rule="the VLANs of VMs are made on the trunk, even if the host's own address is on a VLAN",
-        risk="on a host whose own address is on a VLAN, the frames of VMs get two tags and miss their gateway",
+        risk=(
+            "on a host whose own address is on a VLAN, the frames of VMs get two VLAN tags and do not reach their "
+            "gateway"
+        ),
     ),
 }

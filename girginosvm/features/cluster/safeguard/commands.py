@@ -28,10 +28,10 @@ from girginosvm.state.tx import Tx
     ),
 )
 class SetSafeguard(Command, frozen=True, kw_only=True):
-    """It holds for the whole cluster. The checklist has a line for each safeguard that is off."""
+    """A safeguard applies to the whole cluster. The checklist has a line for each safeguard that is off."""
 
     safeguard: Annotated[SafeguardName, field("The safeguard, as `cluster safeguard list` names it.")]
-    enabled: Annotated[bool | None, field("Whether the rule holds.")] = None
+    enabled: Annotated[bool | None, field("Whether the rule is enforced.")] = None
 
     def validate(self) -> None:
         """Raise Invalid if the request does not say what to do."""

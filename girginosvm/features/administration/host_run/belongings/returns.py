@@ -47,6 +47,8 @@ def staying_away(reader: Reader, turn: Turn) -> Iterator[VmAway]:
 def _why_away(reader: Reader, row: Vm, turn: Turn) -> Message:
     if reader.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (row.id, turn.node)):
         return phrase(
-            "it returns when it can; girginosvm node maintenance status {node} says why it has not", node=turn.name
+            "the VM returns as soon as it can; girginosvm node maintenance status {node} says why it has not "
+            "returned yet",
+            node=turn.name,
         )
-    return lasting_obstacle(reader, row, turn.node) or phrase("it does not return by itself")
+    return lasting_obstacle(reader, row, turn.node) or phrase("the VM does not return automatically")

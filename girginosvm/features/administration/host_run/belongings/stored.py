@@ -60,7 +60,7 @@ def describe_missing(missing: Sequence[Missing]) -> Message:
     parts = [each.why for each in missing[:_MAX_SAID]]
     if len(missing) > _MAX_SAID:
         parts.append(phrase("{count} more", count=len(missing) - _MAX_SAID))
-    return phrase("it lacks what it had before its turn: {things}", things=clauses(parts))
+    return phrase("the host lacks something that worked before its turn: {things}", things=clauses(parts))
 
 
 def remedy_for(missing: Missing) -> Message:
@@ -76,11 +76,11 @@ def remedy_for(missing: Missing) -> Message:
                 "run virsh start {name} on the host; with virsh autostart it starts at each boot", name=missing.name
             )
         case "pool":
-            return phrase("mount or connect its storage on the host, in a way that outlasts a boot")
+            return phrase("mount or connect the pool's storage on the host, and make that persistent across reboots")
         case "bridge":
             return phrase("bring the bridge and its card up on the host, with profiles that connect automatically")
         case "device":
-            return phrase("set the device up again on the host, in a way that outlasts a boot")
+            return phrase("set the device up again on the host, and make that persistent across reboots")
         case "copy":
             return phrase("girginosvm ha status --replicas shows the cause, and what to do")
 

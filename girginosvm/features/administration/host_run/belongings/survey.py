@@ -186,7 +186,7 @@ class Survey:
             ports = devices[name].ports if name in devices else ()
             has_link = any(port in devices and devices[port].has_link for port in ports)
             replaced = phrase("the host has not created its bridge {name}", name=name)
-            unlinked = phrase("bridge {name} has no uplink with a link", name=name)
+            unlinked = phrase("no uplink of bridge {name} has a link", name=name)
             seen.append(_Seen(name, name, None))
             seen.append(_Seen(f"{name} of the host", name, replaced if bridge.managed else None))
             seen.append(_Seen(f"{name} with a link", name, None if has_link else unlinked))
@@ -206,7 +206,7 @@ class Survey:
         seen = [_Seen(copy.id, copy.name, _copy_lack(copy, replicas.get(copy.id))) for copy in copies]
         if had is None:
             return seen if any(each.lack is None for each in seen) else [_Seen(_DRBD, _DRBD, None)]
-        lack = None if replicas else phrase("DRBD runs none of its copies of replicated disks")
+        lack = None if replicas else phrase("DRBD has started none of the replicated disks on this host")
         return [*seen, _Seen(_DRBD, _DRBD, lack)]
 
     async def _devices(self, had: Collection[str] | None) -> list[_Seen]:
@@ -269,7 +269,7 @@ def _copy_lack(copy: _Copy, replica: ObservedReplica | None) -> Message | None:
     if replica is None or replica.disk == "missing":
         return phrase("DRBD does not run the copy of VM {name}", name=copy.name)
     if copy.has_peer and (not replica.is_connected or replica.peer_disk == "missing"):
-        return phrase("the copy of VM {name} does not reach the other copy", name=copy.name)
+        return phrase("the copy of VM {name} is not connected to the other copy", name=copy.name)
     return None
 
 
@@ -278,6 +278,6 @@ def _see_device(key: str, reasons: dict[str, Message | None]) -> _Seen:
     if key not in reasons:
         return _Seen(key, address, phrase("the device {address} ({id}) is gone", address=address, id=hardware_id))
     if reason := reasons[key]:
-        lack = phrase("no VM can have the device {address}: {reason}", address=address, reason=reason)
+        lack = phrase("the device {address} cannot be passed through to a VM: {reason}", address=address, reason=reason)
         return _Seen(key, address, lack)
     return _Seen(key, address, None)

@@ -121,5 +121,5 @@ def test_own_test_waits_for_that_of_a_user_and_for_the_end_of_a_pause(engine):
 def test_cluster_of_level_4_has_no_test_after_an_upgrade():
     with contextlib.closing(Engine(level=4)) as engine:
         assert not _ends_with_test(engine.reader, wish=None)
-        with pytest.raises(Conflict, match="when all nodes have been upgraded"):
+        with pytest.raises(Conflict, match="has been updated on all nodes"):
             _ends_with_test(engine.reader, wish=True)

@@ -39,7 +39,7 @@ def test_exclusion_takes_the_forms_of_dnf(pattern):
 
 
 async def test_exclusion_is_refused_while_a_host_may_have_a_release_that_would_ignore_it(tmp_path):
-    with closing(Engine(level=4)) as engine, pytest.raises(Conflict, match="when all nodes have been upgraded"):
+    with closing(Engine(level=4)) as engine, pytest.raises(Conflict, match="has been updated on all nodes"):
         await upgrade_hosts(AlertWatch(engine, tmp_path).context, UpgradeHosts(all=True, exclude=("vim",)), None)
 
 

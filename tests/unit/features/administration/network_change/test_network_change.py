@@ -93,7 +93,7 @@ async def test_interrupted_change_is_undone_and_repeated_only_after_a_new_check(
     await host.context.host.networking.begin(await prepare_change(host.context, options), 240)
     await host.changer.reconcile(None)
     assert await host.used_devices() == {"eth0": ADDRESS}
-    with pytest.raises(HostError, match="restarted before it was confirmed"):
+    with pytest.raises(HostError, match="restarted before the change was confirmed"):
         await host.changer.change(options)
     assert await host.changer.is_needed(options)
     assert "br0" in await host.change("br0", bridge="eth0")

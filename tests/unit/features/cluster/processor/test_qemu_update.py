@@ -136,7 +136,7 @@ def test_administrator_overrides_the_check_for_one_migration(mixed: Engine) -> N
         mixed.run(request, actor=Actor("token", "t1", "olga", Role.OPERATOR))
     assert mixed.run(request)["node"] == "n2"
     assert mixed.event_texts("vm.cpu-features-ignored") == [
-        f"VM web moves to node n2, although that lacks these CPU features: {', '.join(AVX512)}"
+        f"VM web moves to node n2, although that node lacks these CPU features: {', '.join(AVX512)}"
     ]
 
 

@@ -236,7 +236,9 @@ def test_crash_while_saving_ends_in_one_of_both_states(host, monkeypatch, point,
 def test_large_mtu_is_saved_only_if_the_switch_carries_it(lab, hosts, host):
     hosts[1].change("eth1", mtu=9000, address="10.20.0.12/24")
     before = host.devices()
-    with pytest.raises(HostError, match=r"9000 bytes do not reach n2 in network 10.20.0.0/24, while those of 1500 do"):
+    with pytest.raises(
+        HostError, match=r"9000 bytes do not reach n2 in network 10.20.0.0/24, but packets of 1500 bytes do"
+    ):
         host.change("eth1", mtu=9000, address="10.20.0.11/24", confirm_s=0)
     assert (host.devices(), host.driver.replication_address()) == (before, "")
     lab.outside.ip("link set n1b mtu 9000", "link set n2b mtu 9000")

@@ -18,14 +18,16 @@ def test_plan_and_result_name_what_is_left_out_and_what_a_minor_release_does_to_
         node.wait_for("/v1/packages", lambda answer: len(answer["packages"]) == count)
 
     publish(KERNEL, Package("openssl", "2-1"), Package("tzdata", "2-1"))
-    assert "no DRBD module waits for the new minor release of the kernel on n1" in cli(node, "upgrade n1 --dry-run")
+    assert "no DRBD module is available for the new minor release of the kernel on n1" in cli(
+        node, "upgrade n1 --dry-run"
+    )
     publish(MODULE)
     assert "the old kernel of n1 loses DRBD" in cli(node, "upgrade n1 --dry-run")
     for pattern in ("--exclude=--nogpgcheck", "--exclude /usr/bin/vi", "--exclude @core", "--exclude="):
         cli(node, f"upgrade n1 {pattern}", 2)
     plan = cli(node, "upgrade n1 --dry-run --exclude kernel*,tzdata --exclude tzdate")
     assert "left out: kernel-core, tzdata (excluded from this run)" in plan
-    assert ("match no waiting package: tzdate" in plan, "dnf may leave it out" in plan) == (True, True)
+    assert ("match no waiting package: tzdate" in plan, "dnf may skip the module" in plan) == (True, True)
     assert ("loses DRBD" in plan, "reboot" in plan) == (False, False)
 
     result = cli(node, "upgrade n1 --exclude kernel*,tzdata --timeout 60")

@@ -74,7 +74,9 @@ def test_patch_run_stops_at_the_host_whose_vm_cannot_start_and_finishes_after_th
 
         await begin(run, hosts, KERNEL, leaves_vms=True)
         assert (await rest(run, 60 + SOON_S), status(run).code) == ("stopped", "host-incomplete")
-        assert status(run).why.startswith("node h3: it lacks what it had before its turn: VM router does not run on h3")
+        assert status(run).why.startswith(
+            "node h3: the host lacks something that worked before its turn: VM router does not run on h3"
+        )
         assert missing(run) == [("h3", "vm", "router"), *(("h3", "device", address) for address in FUNCTIONS)]
         assert "node run resume" in status(run).advice
         assert [host_in(run, name).step for name in HOSTS] == ["waiting", "done", "verify"]

@@ -226,7 +226,7 @@ def test_vm_with_too_much_data_is_an_obstacle_and_would_go_without_its_largest_r
     for text, kib in (("large", 110), ("smaller", 100)):  # they would fit if they were not encrypted
         cluster.run(AddNote(vm=web, text=text, secret="x" * kib * 1024))
     (obstacle,) = export.obstacles(cluster.reader, WITH_NOTES.holdings, NODE, str)
-    assert obstacle.text == "VM web has too much data to bring it along: note"
+    assert obstacle.text == "VM web has too many database records to be transferred with its node: note"
     (command,) = export.joining_vms(cluster.reader, WITH_NOTES.holdings, NODE, str)
     assert sorted(row.values["text"] for row in command.rows if row.table == "note") == ["smaller", "web"]
     assert len(codec.encode(command)) * 4 // 3 < codec.MAX_COMMAND_BYTES

@@ -149,7 +149,7 @@ def test_wrong_input_is_explained(host):
     cases = [
         ({}, "give --bond"),
         ({"all": False, "mtu": 9000}, "either --node or --all"),
-        ({"bond": ("eth0",), "bridge": "eth1"}, "a bond or a bridge"),
+        ({"bond": ("eth0",), "bridge": "eth1"}, "both a bond and a bridge"),
         ({"bridge": "gv-vlan7"}, "reserved"),
         *(({"replication_address": text}, "prefix length") for text in ("10.0.0.1", "x/24", "fe80::1%a/64")),
         *(({"replication_address": text}, "cannot have") for text in ("10.0.0.0/24", "10.0.0.1/32", "127.0.0.2/8")),

@@ -111,7 +111,7 @@ async def test_creation_of_a_network_warns_if_it_gets_two_tags(tagged):
 async def test_second_card_of_a_bond_gives_up_its_lease(leased, cards):
     assert await notes(leased, "bond0", bond=cards) == [
         "on n1, 198.51.100.10/24 moves from eth0 to bond0",
-        "on n1, eth1 gives up its lease of 10.30.0.77/24",
+        "on n1, eth1 releases its DHCP lease of 10.30.0.77/24",
     ]
     assert await leased.change("bond0", bond=cards) == {"bond0": ("eth0", "eth1", *ADDRESS)}
     assert await notes(leased, "bond0", deletes=True) == ["on n1, 198.51.100.10/24 moves from bond0 to eth0"]

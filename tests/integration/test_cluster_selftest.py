@@ -97,7 +97,7 @@ def test_killed_command_and_leader_leave_nothing_behind(nodes: dict[str, Node], 
     assert (code, "selftest-running" in output) == (5, True), output
     result = wait_until(lambda: (found := other.call("GET", PATH))["ended_at"] and found, 600, "the result")
     assert (result["state"], result["leftovers"]) == ("failed", [])
-    assert any("the test was interrupted on this node" in each["says"] for each in result["steps"])
+    assert any("the node was interrupted" in each["says"] for each in result["steps"])
     assert remains(nodes, destination) == []
 
 

@@ -100,9 +100,9 @@ def _may_end(db: Database, run: Run, now_ms: int) -> bool:
 
 
 def _end(tx: Tx, run: Run) -> None:
-    step = Step(kind="delete", state="passed", says=phrase("all objects of the test were deleted"))
+    step = Step(kind="delete", state="passed", says=phrase("nothing of the test is left"))
     if names := leftovers.names(tx, run.id):
-        says = phrase("these test objects could not be deleted yet: {names}", names=", ".join(names))
+        says = phrase("these could not be deleted yet: {names}", names=", ".join(names))
         advice = phrase("the cluster deletes them when their nodes, pools and destinations work again")
         step = Step(kind="delete", state="failed", says=says, advice=advice)
     store_step(tx, run.id, "", 0, step)

@@ -155,7 +155,7 @@ class EndSelftestPart(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         run = _require_part(tx, self.run, self.node)
         if self.is_interrupted:
-            says = phrase("the test was interrupted on this node, for example by a restart of its service")
+            says = phrase("the node was interrupted, as by a restart of its service")
             advice = phrase("girginosvm node log shows why; then run the test again")
             progress.break_off(tx, run, self.node, "failed", says, advice)
         else:

@@ -160,7 +160,7 @@ class _Selftest:
             await self._vm.delete()
         finally:
             await self._vm.remove_filter()
-        return "ok", "all objects of the test were deleted"
+        return "ok", "nothing of the test is left"
 
 
 def _service_advice(service: str, starter: str) -> str:

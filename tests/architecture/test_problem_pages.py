@@ -203,6 +203,8 @@ def is_valid_command(words: list[str]) -> bool:
     """Return whether the command line accepts these arguments. Capitals and other placeholders count as values."""
     while words[0].startswith("--"):
         words = words[2:]
+    if "--" in words[:-1]:  # the command of `vm exec`
+        words = [*words[: words.index("--")], "COMMAND"]
     command, name_length = commands.match_command((*COMMANDS, *commands.LOCAL_COMMANDS), words)
     if command is None:
         return False

@@ -92,6 +92,10 @@ CREATE TABLE backup_key_rule (confirm_first INTEGER PRIMARY KEY CHECK (confirm_f
 CREATE TABLE backup_place (
   id TEXT PRIMARY KEY, original TEXT NOT NULL, first_index INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER backup_roster_deleted AFTER DELETE ON backup_policy BEGIN
+  DELETE FROM backup_roster WHERE policy = old.name;
+  DELETE FROM backup_roster_vm WHERE policy = old.name;
+END;
 CREATE TABLE backup_policy (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, destination TEXT NOT NULL, settings TEXT NOT NULL,
   next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
@@ -100,6 +104,11 @@ CREATE TABLE backup_policy (
 CREATE TABLE backup_report (
   channel TEXT PRIMARY KEY, minute INTEGER NOT NULL, next_ms INTEGER NOT NULL, reported_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_roster (policy TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_roster_vm (
+  policy TEXT NOT NULL, vm TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (policy, vm)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX backup_roster_of_vm ON backup_roster_vm (vm);
 CREATE TRIGGER usage_backup_run_added AFTER INSERT ON backup_run WHEN new.policy = '' BEGIN
   INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
 END;
@@ -971,6 +980,10 @@ CREATE TRIGGER operation_key_deleted AFTER DELETE ON operation BEGIN
   DELETE FROM operation_key WHERE created_index = old.created_index AND id = old.id
     AND key IN (substr(old.subject_id, 1, 36), old.actor_id, iif(old.state = 'running', 'running', ''), iif(old.noun = 'batch', 'batch', ''));
 END;
+CREATE TRIGGER pause_work AFTER INSERT ON operation WHEN new.kind NOT IN ('vm.start', 'vm.stop') AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = substr(new.subject_id, 1, 36)) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = substr(new.subject_id, 1, 36))) BEGIN
+  INSERT INTO pause_check VALUES (substr(new.subject_id, 1, 36), 0) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE operation (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, noun TEXT NOT NULL,
   subject_id TEXT NOT NULL, subject_name TEXT NOT NULL, node TEXT NOT NULL, generation INTEGER NOT NULL,
@@ -1000,6 +1013,7 @@ CREATE TABLE passkey_challenge (id TEXT PRIMARY KEY, expires_at_ms INTEGER NOT N
 CREATE TABLE passkey_verified (
   passkey TEXT PRIMARY KEY REFERENCES passkey (id) ON DELETE CASCADE
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE pause_check (id TEXT PRIMARY KEY, has_moved INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER pin_deleted AFTER DELETE ON pin BEGIN
   DELETE FROM pin_violation WHERE pin = old.id;
 END;
@@ -1014,6 +1028,7 @@ CREATE TABLE placement (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, generation INTEGER NOT NULL, reasons TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE placement_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE placement_match_any (rule TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE placement_member (rule TEXT NOT NULL, vm TEXT NOT NULL, PRIMARY KEY (rule, vm)) STRICT, WITHOUT ROWID;
 CREATE INDEX placement_member_vm ON placement_member (vm);
 CREATE TABLE placement_node (rule TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (rule, node)) STRICT, WITHOUT ROWID;
@@ -1181,6 +1196,12 @@ CREATE TABLE project_offer (
   UNIQUE (kind, object, project)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX project_offer_project ON project_offer (project, kind);
+CREATE TABLE protection_wish (
+  vm TEXT PRIMARY KEY, is_wanted INTEGER NOT NULL DEFAULT 1, by_team INTEGER NOT NULL DEFAULT 0,
+  code TEXT NOT NULL DEFAULT '', reason TEXT NOT NULL DEFAULT '', failures INTEGER NOT NULL DEFAULT 0,
+  not_before_ms INTEGER NOT NULL DEFAULT 0, copy_index INTEGER NOT NULL DEFAULT 0,
+  ready_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
 CREATE TABLE quota (
   customer TEXT NOT NULL, project TEXT NOT NULL, resource TEXT NOT NULL, used INTEGER NOT NULL, maximum INTEGER,
   PRIMARY KEY (customer, project, resource)
@@ -1758,6 +1779,18 @@ END;
 CREATE TRIGGER passthrough_vm_changed AFTER UPDATE OF node, project, generation ON vm BEGIN
   INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.id ON CONFLICT DO NOTHING;
 END;
+CREATE TRIGGER pause_vm_changed AFTER UPDATE OF node, reboots, vcpu, memory_bytes, firmware, ssh_keys, user_data ON vm WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.id) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.id)) BEGIN
+  INSERT INTO pause_check VALUES (new.id, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_defined AFTER UPDATE OF generation ON vm WHEN new.power = old.power AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.id) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.id)) BEGIN
+  INSERT INTO pause_check VALUES (new.id, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_off AFTER UPDATE OF power ON vm WHEN EXISTS (SELECT 1 FROM vm_pause WHERE vm = new.id) AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.id) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.id)) BEGIN
+  INSERT INTO pause_check VALUES (new.id, 0) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER pinning_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_pinning WHERE vm = old.id;
 END;
@@ -1980,6 +2013,10 @@ CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_default (
+  scope TEXT NOT NULL, owner TEXT NOT NULL, pool TEXT NOT NULL, network TEXT NOT NULL, firewall TEXT NOT NULL,
+  protection TEXT NOT NULL, PRIMARY KEY (scope, owner)
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER list_vm_delete_protection_added AFTER INSERT ON vm_delete_protection BEGIN
   INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
 END;
@@ -2000,6 +2037,18 @@ CREATE TRIGGER passthrough_added AFTER INSERT ON vm_device BEGIN
 END;
 CREATE TRIGGER passthrough_removed AFTER DELETE ON vm_device BEGIN
   INSERT INTO device_check VALUES (old.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_device_added AFTER INSERT ON vm_device WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_device_changed AFTER UPDATE ON vm_device WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_device_deleted AFTER DELETE ON vm_device WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER usage_vm_device_added AFTER INSERT ON vm_device BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
@@ -2031,6 +2080,18 @@ CREATE TRIGGER list_vm_disk_changed AFTER UPDATE OF vm, size_bytes ON vm_disk BE
 END;
 CREATE TRIGGER list_vm_disk_deleted AFTER DELETE ON vm_disk BEGIN
   INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_disk_added AFTER INSERT ON vm_disk WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_disk_changed AFTER UPDATE ON vm_disk WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_disk_deleted AFTER DELETE ON vm_disk WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER usage_vm_disk_added AFTER INSERT ON vm_disk WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
@@ -2130,6 +2191,18 @@ END;
 CREATE TRIGGER list_vm_found_deleted AFTER DELETE ON vm_found BEGIN
   INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
 END;
+CREATE TRIGGER pause_vm_found_added AFTER INSERT ON vm_found WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_found_changed AFTER UPDATE ON vm_found WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_found_deleted AFTER DELETE ON vm_found WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER usage_creation_reported AFTER INSERT ON vm_found WHEN new.generation = 0 AND new.problem_code <> '' OR EXISTS (SELECT 1 FROM usage_interval
   WHERE object = new.vm AND until_ms = 253402300800000 AND kind <> 'vm') BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
@@ -2155,6 +2228,18 @@ CREATE TABLE vm_found (
   problem TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_handover (vm TEXT PRIMARY KEY, needs_connection INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER hibernation_booked AFTER INSERT ON vm_hibernation BEGIN
+  INSERT INTO pool_load VALUES (new.pool, new.node, new.size_bytes)
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER hibernation_freed AFTER DELETE ON vm_hibernation BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE vm_hibernation (
+  vm TEXT PRIMARY KEY, by_operator INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, path TEXT NOT NULL,
+  size_bytes INTEGER NOT NULL, generation INTEGER NOT NULL, fingerprint TEXT NOT NULL, processor TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_home (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_leftover (
   node TEXT NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, generation INTEGER NOT NULL, disks TEXT NOT NULL,
@@ -2225,6 +2310,10 @@ CREATE TRIGGER passthrough_move_begun AFTER INSERT ON vm_migration BEGIN
 END;
 CREATE TRIGGER passthrough_move_ended AFTER DELETE ON vm_migration BEGIN
   INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = old.vm ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_migration_ended AFTER DELETE ON vm_migration
+WHEN EXISTS (SELECT 1 FROM vm_pause WHERE vm = old.vm) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 1) ON CONFLICT DO UPDATE SET has_moved = 1;
 END;
 CREATE TRIGGER pinning_migration_ended AFTER DELETE ON vm_migration BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
@@ -2301,6 +2390,18 @@ END;
 CREATE TRIGGER list_vm_nic_deleted AFTER DELETE ON vm_nic BEGIN
   INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
 END;
+CREATE TRIGGER pause_vm_nic_added AFTER INSERT ON vm_nic WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_nic_changed AFTER UPDATE ON vm_nic WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_nic_deleted AFTER DELETE ON vm_nic WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER port_forward_nic_deleted AFTER DELETE ON vm_nic BEGIN
   DELETE FROM port_forward WHERE vm = old.vm AND nic = old.n;
 END;
@@ -2322,6 +2423,18 @@ CREATE TRIGGER list_vm_option_changed AFTER UPDATE OF vm, options ON vm_option B
 END;
 CREATE TRIGGER list_vm_option_deleted AFTER DELETE ON vm_option BEGIN
   INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_option_added AFTER INSERT ON vm_option WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_option_changed AFTER UPDATE ON vm_option WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_option_deleted AFTER DELETE ON vm_option WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER placement_options_stored AFTER INSERT ON vm_option WHEN EXISTS (SELECT 1 FROM placement_rule) BEGIN
   INSERT INTO placement_check VALUES (new.vm) ON CONFLICT DO NOTHING;
@@ -2353,6 +2466,9 @@ CREATE TABLE vm_owner (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_owner_customer ON vm_owner (customer);
 CREATE INDEX vm_owner_new ON vm_owner (since_index) WHERE since_index = 0;
+CREATE TABLE vm_pause (
+  vm TEXT PRIMARY KEY, by_operator INTEGER NOT NULL, reboots INTEGER NOT NULL, moved_generation INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER reserve_pages_booked AFTER INSERT ON vm_pinning WHEN new.huge_bytes > 0 BEGIN
   DELETE FROM node_reserve WHERE node IN (new.node);
   INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
@@ -2382,6 +2498,18 @@ CREATE TABLE vm_pinning (
   huge_bytes INTEGER NOT NULL, PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_pinning_node ON vm_pinning (node);
+CREATE TRIGGER pause_vm_processor_added AFTER INSERT ON vm_processor WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_processor_changed AFTER UPDATE ON vm_processor WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = new.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = new.vm)) BEGIN
+  INSERT INTO pause_check VALUES (new.vm, 0) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_vm_processor_deleted AFTER DELETE ON vm_processor WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_processor (
   vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -2455,6 +2583,10 @@ CREATE TRIGGER availability_vm_task_added AFTER INSERT ON vm_task WHEN true BEGI
 END;
 CREATE TRIGGER availability_vm_task_deleted AFTER DELETE ON vm_task WHEN true BEGIN
   INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER pause_task_ended AFTER DELETE ON vm_task WHEN true AND (EXISTS (SELECT 1 FROM vm_pause
+  WHERE vm = old.vm) OR EXISTS (SELECT 1 FROM vm_hibernation WHERE vm = old.vm)) BEGIN
+  INSERT INTO pause_check VALUES (old.vm, 0) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER usage_vm_task_added AFTER INSERT ON vm_task WHEN new.kind IN ('vm.snapshot', 'vm.rebuild', 'vm.restore-test') BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;

@@ -42,7 +42,7 @@ def _download(invocation: Invocation, query: dict[str, Any], target: str, client
     if "path" not in query:
         raise usage_error("--output needs PATH", f"{console.prog} vm backup files BACKUP /etc/fstab --output fstab")
     if target == "-" and console.stdout_is_tty:
-        raise usage_error("a file of a guest is not written to a terminal", "name a file, or use a pipe")
+        raise usage_error("cannot write a file from a backup to a terminal", "name a file, or use a pipe")
     query = {name: query[name] for name in ("path", "filesystem") if name in query}
 
     def begin() -> tuple[bytes, Iterator[bytes]]:
@@ -60,7 +60,7 @@ def _download(invocation: Invocation, query: dict[str, Any], target: str, client
     except CliError as error:
         if error.code == "connection-lost":
             error.detail = "the download has ended early"
-            error.hint = "repeat it; the node's log has the reason: journalctl -u girginosvm -g backup"
+            error.hint = "repeat the download; the node's log has the reason: journalctl -u girginosvm -g backup"
         raise
     if target != "-":
         remote.print_answer({"file": target, "size_bytes": size_bytes}, invocation, None, console)

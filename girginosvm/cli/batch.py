@@ -129,7 +129,7 @@ def _send_batch(tasks: list[_Task], client: Client) -> str:
         if error.family in _REFUSED_FAMILIES and error.code not in _FATAL_CODES:
             return ""
         if error.family == "Unknown":
-            error.hint = "before you repeat it, see whether it was accepted: girginosvm operation list"
+            error.hint = "before you repeat the command, check whether it was accepted: girginosvm operation list"
         raise
     batch = str(answer["operation"])
     warnings = dict(zip(answer.get("warned_vms", ()), answer.get("warnings", ()), strict=True))

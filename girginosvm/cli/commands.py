@@ -94,8 +94,9 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         "name": "doctor logs",
         "kind": "local",
         "summary": "Find known causes of faults in the logs of this host",
-        "doc": "It reads the journal, the logs of QEMU and auditd, and the events of the cluster, also while the "
-        "services are stopped. Exit code: 0 no cause was found, 1 errors or a log that cannot be read, 2 critical "
+        "doc": "It reads the journal, the logs of QEMU and auditd, and the events of the cluster, even while the "
+        "services are stopped. Exit code: 0 no cause was found, 1 errors or a log that cannot be read, 2 "
+        "critical "
         "causes.",
         "positionals": [],
         "examples": ['girginosvm doctor logs --since "1h ago"', "girginosvm doctor logs --since yesterday -f json"],
@@ -134,7 +135,7 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
             {
                 "name": "vms",
                 "flag": "vm",
-                "help": "For ovmf-refresh: only this VM, also if it has a TPM.",
+                "help": "For ovmf-refresh: only this VM, even if it has a TPM.",
                 "type": "list",
                 "item": "str",
                 "ref": "vm",
@@ -174,7 +175,13 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
             {"name": "expires", "flag": "expires", "help": "The last day, in UTC.", "type": "str", "required": True},
             {"name": "starts", "flag": "starts", "help": "The first day; empty: today.", "type": "str", "default": ""},
             {"name": "nodes", "flag": "nodes", "help": "Number of nodes; 0: any.", "type": "int", "default": 0},
-            {"name": "licensee", "flag": "licensee", "help": "Who has bought it.", "type": "str", "default": ""},
+            {
+                "name": "licensee",
+                "flag": "licensee",
+                "help": "Who has bought the licence.",
+                "type": "str",
+                "default": "",
+            },
             {"name": "file", "flag": "file", "help": "File to write; empty: MODULE.lic.", "type": "str", "default": ""},
         ],
     },

@@ -155,7 +155,10 @@ def follow_batch(invocation: Invocation, client: Client, console: Console, start
         console.print_result(results, invocation)
     progress.print_results(results["items"])
     if failure:
-        failure.hint = f"follow the advice for each VM that has failed, then repeat the command; {verb} VMs stay"
+        failure.hint = (
+            f"follow the advice for each VM that has failed, then repeat the command; VMs that are already {verb} are "
+            "kept"
+        )
         raise failure
     return 0
 

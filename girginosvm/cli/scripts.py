@@ -56,7 +56,9 @@ def run(root: str, invocation: Invocation, client: Client, console: Console, *, 
     unrecorded = _record(client, {"name": name})
     exit_code = _execute(scripts[name], ["--", *vms], root, console)
     if (reason := _record(client, {"name": name, "exit_code": exit_code})) and unrecorded:
-        console.print_message(f"{console.prog}: warning: this run is in the journal, but is not an event: {reason}")
+        console.print_message(
+            f"{console.prog}: warning: this run is recorded in the journal, but not in the event log: {reason}"
+        )
     return exit_code
 
 

@@ -109,6 +109,6 @@ def downtime_lines(answer: dict[str, Any]) -> list[str]:
     """Return whether a host may go down, and a line for each reason against that."""
     if answer["may_go_down"]:
         return [f"The host of {answer['node']} may be rebooted or switched off."]
-    waived = " (runs on the hosts do not wait for this: the safeguard ceph-redundancy is off)"
+    waived = " (upgrades, reboots and network changes do not wait for this: the safeguard ceph-redundancy is off)"
     reasons = (f"  - {each['detail']}{waived if each['waived'] else ''}" for each in answer["obstacles"])
     return [f"Do not reboot {answer['node']} or switch it off now:", *reasons]

@@ -49,7 +49,10 @@ def select_vms(invocation: Invocation, client: Client, console: Console) -> list
     names = _find_names(query, conditions, client, console)
     for condition in conditions:
         if condition.operator == "!=" and not _is_known(condition.field, condition.value, client):
-            detail = f"the condition {str(condition)!r} excludes no VM: none has {condition.value!r} there"
+            detail = (
+                f"the condition {str(condition)!r} excludes no VM: no VM has the value {condition.value!r} in that "
+                "field"
+            )
             hint = f"write the value as in: {console.prog} vm list --fields name,{condition.field}"
             raise usage_error(detail, f"{hint}; or leave the condition out")
     is_confirmed = getattr(options, "_yes", False) or invocation.values.get("confirm")

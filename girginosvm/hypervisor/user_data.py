@@ -168,7 +168,7 @@ def check_login(text: str) -> None:
     config = parse_config(text) if text else {}
     if not has_default_user(config) and "users" not in settings_for_keys(config, ()):
         detail = (
-            "no user could log in with the SSH keys, because `users:` in the user-data has none that can: add "
+            "no user could log in with the SSH keys, because `users:` in the user-data has no user who can log in: add "
             "`- default` below `users:`, or leave the keys out"
         )
         raise Invalid("user-data-invalid", detail, errors=(FieldError("/ssh_keys", detail),))

@@ -81,5 +81,5 @@ def reading_process():
 
 async def test_file_that_is_packed_again_and_again_is_refused(tmp_path):
     (path := tmp_path / "upload-1.part").write_bytes(gzip.compress(gzip.compress(gzip.compress(gpt_disk()))))
-    with pytest.raises(Invalid, match="packed several times"):
+    with pytest.raises(Invalid, match="archived more than once"):
         await ImageStore().convert(path, check_growth=lambda size: None, max_bytes=0)

@@ -73,7 +73,7 @@ def test_release_of_a_mirror_is_installed_and_bad_ones_are_refused(
     foreign = installable.build_bundle(tmp_path, publisher.packages[NEW], installable.create_key(tmp_path / "key"))
     (files / "root/foreign").write_bytes(foreign.read_bytes())
     (files / "root/changed").write_bytes((files / bundle_path(NEW)[1:]).read_bytes()[:-1] + b"?")
-    for file, reason in (("/root/foreign", "foreign key"), ("/root/changed", "was changed")):
+    for file, reason in (("/root/foreign", "unknown key"), ("/root/changed", "was changed")):
         assert reason in cluster.update("apply", "--backup", "--file", file, code=10)
 
     cluster.update("mirror", "set", cluster.serve(partial(SimpleHTTPRequestHandler, directory=publisher.mirror)))

@@ -23,7 +23,7 @@ def test_vm_of_a_leader_that_loses_power_is_taken_over_by_the_fast_rule(start_no
     first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
     vm = run_vm(nodes)
     wait_for_end(first, request_until_accepted(first, f"/v1/vms/{vm}/replicas", target="n2"))
-    assert "cut off for 0.9 s has its VMs restarted" in run_cli(third, "ha", "arm").stderr
+    assert "cut off for 0.9 s, its VMs are restarted" in run_cli(third, "ha", "arm").stderr
     second.wait_until(lambda: count_reported_voters(second) == 3, "the leader's report of the voters")
     second.wait_for(f"/v1/vms/{vm}/ha/explanation", lambda reply: reply["facts"]["protected"])
     checks = second.call("GET", "/v1/doctor")["checks"]

@@ -105,7 +105,7 @@ def test_uploaded_update_stops_is_resumed_and_rolled_back(
 
     page = open_panel("#/updates")
     upload(page, Publisher(tmp_path / "stranger").bundle(RELEASE))
-    expect(page.locator("dialog .form-error")).to_contain_text("is signed with the foreign key")
+    expect(page.locator("dialog .form-error")).to_contain_text("is signed with the unknown key")
     page.keyboard.press("Escape")
     upload(page, publisher.bundle("0.0.1"))
     expect(page.locator("dialog")).to_contain_text("is older than the installed release")

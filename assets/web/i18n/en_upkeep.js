@@ -194,7 +194,7 @@ export default {
   "selftest.state.cleaning": "The acceptance test is deleting its VMs.",
   "selftest.state.passed": "The cluster has passed the acceptance test.",
   "selftest.admins": "Only administrators can run and see it.",
-  "selftest.partial": "This run has ended an upgrade of hosts, and has only the steps that its packages concern.",
+  "selftest.partial": "This test ran at the end of an upgrade of hosts. It has only the steps that are affected by the upgraded packages.",
   "selftest.leftovers": "Not deleted yet:",
   "selftest.start": "Run the test…",
   "selftest.start.title": "Run the acceptance test",

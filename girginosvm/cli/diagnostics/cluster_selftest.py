@@ -84,7 +84,7 @@ def _follow(client: Client, console: Console, invocation: Invocation, run_id: st
                 raise
         else:
             if result["run"] != run_id:
-                raise CliError("Conflict", "overtaken", "this run has ended, and another one was started")
+                raise CliError("Conflict", "overtaken", "this test has ended, and another test was started")
             answered_s, numbers = time.monotonic(), Counter[str]()
             for step in result["steps"] if invocation.is_table else ():
                 numbers[step["node"]] += 1
@@ -119,7 +119,10 @@ def _summary(result: dict[str, Any]) -> Iterator[str]:
     if result["leftovers"] and result["ended_at"]:
         yield f"Not deleted yet: {', '.join(result['leftovers'])}"
     if result.get("only_steps"):
-        yield "This run has ended an upgrade of hosts, and has only the steps that its packages concern."
+        yield (
+            "This test ran at the end of an upgrade of hosts. It has only the steps that are affected by the "
+            "upgraded packages."
+        )
     counts = Counter(step["state"] for step in result["steps"])
     left_out = counts["left-out"] + counts["postponed"]
     steps = f"; steps: {counts['passed']} passed, {counts['failed']} failed, {left_out} left out" if counts else ""

@@ -75,7 +75,7 @@ class SupportBundle:
         try:
             handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         except FileExistsError:
-            detail = f"{path} exists and is not overwritten"
+            detail = f"{path} already exists, and will not be overwritten"
             raise CliError("Conflict", "bundle-exists", detail, hint="use another file name") from None
         except OSError as error:
             raise _write_failed(path, error) from error

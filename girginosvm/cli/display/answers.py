@@ -148,7 +148,9 @@ def _look_up(needed: set[str], vm_id: str, facts: Mapping[str, Any], client: Cli
     name = vm["name"] if vm.get("project", "default") == "default" else f"{vm['project']}/{vm['name']}"
     return {
         "status": status if vm.get("heard", True) else "",
-        "reboot": f"The guest gets this at a reboot: girginosvm vm reboot {name}" if vm.get("restart_needed") else "",
+        "reboot": f"The change takes effect at the next reboot: girginosvm vm reboot {name}"
+        if vm.get("restart_needed")
+        else "",
     }
 
 

@@ -10,8 +10,8 @@ from girginosvm.cli.errors import CliError
 
 _MAX_NAMES: Final = 10
 _ADVICE: Final = {
-    "silent": "silent: check the link (girginosvm node interfaces), and that the switch carries the network.",
-    "too-small": "too-small: give the cards of both hosts and their switch ports the needed MTU.",
+    "silent": "silent: check the link (girginosvm node interface list), and that the switch carries the network.",
+    "too-small": "too-small: set the required MTU on the network cards of both hosts and on their switch ports.",
 }
 
 

@@ -58,8 +58,9 @@ def request_notes(command: str, values: dict[str, Any]) -> list[str]:
         return [
             "If the project has left a customer, that customer can still log in to the guests until you rebuild them: "
             "girginosvm vm rebuild VM",
-            "With strict contracts its VMs have then lost their external IDs; otherwise the former customer's services "
-            "still reach them. To link a VM to the right service: girginosvm vm set VM --external-id ID",
+            "In that case, with strict contracts, the project's VMs have lost their external IDs. Without strict "
+            "contracts, the former customer's services can still manage these VMs. To link a VM to the right "
+            "service: girginosvm vm set VM --external-id ID",
         ]
     return []
 
@@ -117,8 +118,9 @@ def _package_warnings(hosts: list[dict[str, Any]]) -> list[str]:
 
 _DELETIONS: Final = {
     "refused": "The server has refused to destroy a test file.",
-    "locked": "Warning: only object lock has kept a test file. The key may delete versions, so it can destroy all "
-    "data whose lock has ended, which new backups still need. Deny it the right s3:DeleteObjectVersion.",
+    "locked": "Warning: only object lock has prevented the deletion of a test file. The access key may delete "
+    "versions, so it can destroy all data whose lock has expired, even data that new backups still need. Deny the "
+    "key the permission s3:DeleteObjectVersion.",
     "allowed": "Warning: the server has destroyed a test file. The credentials of the cluster can delete the backups.",
     "unknown": "Warning: it is not proven that the server refuses a deletion.",
 }
@@ -140,13 +142,14 @@ def result_notes(command: str, result: Any) -> list[str]:
         ]
     if command == "ha what-if" and result.get("quorum") and not result.get("spare_vote"):
         return [
-            "No vote would be spare afterwards: one more failure would end the quorum, so no VM would be protected "
+            "Afterwards the cluster would have no spare vote: one more failure would end the quorum, so no VM "
+            "would be protected "
             "until enough voting nodes are online again."
         ]
     if command == "storage pool show" and result.get("failover_ms"):
         return [
-            "A VM can start before its network is open. For both times, with your settings: "
-            "girginosvm ha what-if --node NODE"
+            "A VM can start before it gets its network. To see both times with your settings: "
+            "girginosvm ha what-if NODE"
         ]
     if command.startswith("update "):
         return _update_notes(command, result)
@@ -160,7 +163,7 @@ def result_notes(command: str, result: Any) -> list[str]:
             "girginosvm alert channel set CHANNEL --backup-report TIME"
         ]
     if command == "backup report set" and not result.get("next_at"):
-        return ["It is no longer sent there."]
+        return ["The report is no longer sent to this channel."]
     if command == "vm backup list" and (
         others := [row["id"] for row in result.get("items", ()) if row.get("other_line")]
     ):
@@ -200,19 +203,20 @@ def _reach_notes(result: dict[str, Any]) -> list[str]:
     if result["reach"] == "all":
         return [
             *notes,
-            "Warning: that includes the networks of your own VMs. To limit teams to what is offered to them: "
+            "Warning: the team can also use the networks of your own VMs. To limit teams to what is offered to them: "
             "girginosvm cluster safeguard set team-offers --enabled",
         ]
     if lacking := [kind for kind, names in reaches if kind in ("image", "network", "pool") and not names]:
         options = " ".join(f"--{kind} NAME" for kind in lacking)
-        notes.append(f"Before it can create a VM: girginosvm offer create {options} --project {project}")
+        notes.append(f"Before the team can create a VM, run: girginosvm offer create {options} --project {project}")
     return notes
 
 
 def _update_notes(command: str, result: dict[str, Any]) -> list[str]:
     if command == "update check" and not result.get("mirror"):
         return [
-            "No mirror of releases is set, so none was asked. To set one: girginosvm update mirror set URL",
+            "No mirror of releases is set, so there was no check for a newer release. To set one: girginosvm "
+            "update mirror set URL",
             "To update from a file: girginosvm update apply --file BUNDLE",
         ]
     if command == "update check":
@@ -277,7 +281,10 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
         f"each former host join or switch it off, then: girginosvm storage pool claim {name}"
         for name in result.get("unclaimed_pools", ())
     ]
-    other = "Another line has newer backups of some VMs, perhaps a rehearsal: girginosvm explain backup-other-line"
+    other = (
+        "Some VMs have newer backups from another line of this cluster's history, such as a rehearsal: girginosvm "
+        "explain backup-other-line"
+    )
     return [
         *([other] if any(vm.get("other_line") for vm in result.get("missing", ())) else []),
         *([join] if result["absent_nodes"] and not result.get("rehearsal") else []),
@@ -295,9 +302,12 @@ def _arm_notes(result: dict[str, Any]) -> list[str]:
             "then have to boot. Switch it on with --dead-after 800ms."
         ]
     silence = f"{result['dead_after_ms'] / 1000:g} s"
-    gap = f"A gap in the network looks the same: a host that is cut off for {silence} has its VMs restarted."
+    gap = f"A network outage looks like a failed host: if a host is cut off for {silence}, its VMs are restarted."
     if result["dead_after_ms"] < _LACP_DEAD_AFTER_MS:
-        gap += " A bond with LACP can take 3 s to change its link; use --dead-after 5s there, or --dead-after off."
+        gap += (
+            " A bond with LACP can take 3 s to switch to another link; with such bonds, use --dead-after 5s or "
+            "--dead-after off."
+        )
     network_s = max(result["lease_wait_ms"], result["dead_after_ms"]) / 1000
     return [
         f"A host counts as failed after {silence} of silence. Its VMs then start on their standby nodes, get their "

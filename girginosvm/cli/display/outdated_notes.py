@@ -52,4 +52,4 @@ def _unreachable_nodes(client: Client) -> list[str]:
     except CliError:
         return []
     names = ", ".join(node["name"] for node in nodes["items"]) + (" and more" if nodes.get("next") else "")
-    return [f"Unreachable: {names}. What is shown of such a node is its last report."] if names else []
+    return [f"Unreachable: {names}. For an unreachable node, its last known state is shown."] if names else []

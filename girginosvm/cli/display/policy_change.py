@@ -24,7 +24,7 @@ def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
         if options._dry_run or (asks and error.family not in _REFUSALS):
             raise
         if error.family not in _REFUSALS:
-            console.print_message(f"Warning: the backups that this change deletes were not counted: {error.detail}")
+            console.print_message(f"Warning: cannot tell how many backups this change deletes: {error.detail}")
         return True
     if options._dry_run:
         if console.has_reader(invocation):

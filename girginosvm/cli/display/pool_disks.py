@@ -16,7 +16,7 @@ def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
     if not values.get("disks") or has_other_kind:
         if options._dry_run:
             hint = f"{console.prog} storage pool create --help"
-            raise usage_error("--dry-run needs --disk, without the options of other kinds of pools", hint)
+            raise usage_error("--dry-run needs --empty-disk, without the options of other kinds of pools", hint)
         return True
     if not options._dry_run and (options._yes or not confirmation.can_ask(console)):
         return True

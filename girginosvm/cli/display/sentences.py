@@ -11,12 +11,12 @@ from __future__ import annotations
 from typing import Final
 
 _VM: Final[dict[str, str | dict[str, str]]] = {
-    "vm address add": "{vm} has the further address {address}.[ The guest {guest}]",
+    "vm address add": "{vm} has the secondary address {address}.[ The guest {guest}]",
     "vm order set": {
         "repeat": "{vm} has fewer addresses. Repeat the command to enlarge its disk.",
         "": "The order of {vm} was set.",
     },
-    "vm order rm": "{vm} has nothing beyond its plan any more. Its disk keeps its size.",
+    "vm order rm": "{vm} no longer has an order beyond its plan. Its disk keeps its size.",
     "vm address rm": "{vm} no longer has the address {address}.[ The guest {guest}]",
     "node start-waiting-vms": {
         "vms": "{node} starts these VMs without a quorum: {vms}.",
@@ -90,7 +90,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "image upload": "The image {name} was uploaded.",
     "ssh-key add": "The SSH key {name} was saved, with the fingerprint {fingerprint}.",
     "ssh-key set": "The SSH key is now named {name}.",
-    "ssh-key rm": "The SSH key {name} was deleted. VMs that have got it keep it.",
+    "ssh-key rm": "The SSH key {name} was deleted. VMs that already have the key keep it.",
     "device mapping create": "Mapping {name} was created for {hardware_id}. Free devices: {free} of {devices}.",
     "device mapping set": "Mapping {name} was changed. Free devices: {free} of {devices}.",
     "device mapping rm": "Mapping {mapping} was deleted.",
@@ -147,12 +147,13 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     "storage disk delete": "The disk {path}[ on {node}] was deleted with its data.",
     "storage disk forget": "The disk[ {path}] is no longer listed. Its data stays[ on {node}].",
     "storage pool accept": "The storage pool {pool} now uses the new disk of {node}.",
-    "storage disk retain": "The disk {path} is now a retained one. To delete it: girginosvm storage disk delete {path}",
+    "storage disk retain": "The disk {path} is now a retained disk. To delete it: "
+    "girginosvm storage disk delete {path}",
     "storage pool add": "The storage pool {name} was created.",
     "storage pool check": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
     "storage pool claim": "The storage pool {pool} now belongs to this cluster.",
     "storage pool set": "The storage pool {pool} was changed. Running guests keep the old user and key until they are "
-    "started again or migrate. To list those with another user: girginosvm storage pool check {pool}",
+    "started again or migrate. To list the guests that still have another user: girginosvm storage pool check {pool}",
     "storage pool overcommit": "Thin disks may have {percent} of the space in the storage pool {pool}.",
     "storage pool extend": "The storage pool {pool} now has these disks.",
     "storage pool release": "The disks of {name} are empty again[, except on nodes that did not answer: {not_asked}].",
@@ -164,13 +165,14 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "center certificate acme": "The certificate is being ordered. To follow that: girginosvm cluster certificate show",
     "center certificate rm": "The centers use certificates of the cluster's own CA.",
     "center certificate set": "The centers use the certificate for {names}, valid until {valid_until}.",
-    "center demote": "{node} is no longer a center.[ Passkeys that no center's name fits: {unusable_passkeys}.]",
+    "center demote": "{node} is no longer a center."
+    "[ Passkeys that do not match the host name of any center: {unusable_passkeys}.]",
     "center promote": "{node} is now a center, at {public_url}."
-    "[ Passkeys that no center's name fits: {unusable_passkeys}.]",
+    "[ Passkeys that do not match the host name of any center: {unusable_passkeys}.]",
     "cluster recover": "The recovery of the cluster on {node} has begun.",
     "cluster encryption on": "Replicated disks, VPCs and forwarded ports are encrypted between the nodes.",
     "cluster encryption off": "Replicated disks, VPCs and forwarded ports cross the network in clear text.",
-    "cluster replace-database": "{node} has a copy of the database of {source}. Its former one is in {archive}.",
+    "cluster replace-database": "{node} has a copy of the database of {source}. Its former database is in {archive}.",
     "backup site set": "This cluster is a second site for {name}. To see its VMs: girginosvm backup site status",
     "backup site rm": "This cluster is no longer a second site for {name}.",
     "node recover": "VMs that are being recovered: {accepted}.",
@@ -225,7 +227,7 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
         ),
         "": "The run was cancelled.[ If the host works, run: girginosvm node maintenance off {in_maintenance}]",
     },
-    "node upgrade pause": "The run is {state}, and no further host begins its turn.",
+    "node upgrade pause": "The run is {state}, and will not continue with the next host.",
     "node upgrade resume": "The run is {state}. To follow it: girginosvm node run status",
     "node tags": {"tags": "{node} has the tags {tags}.", "": "{node} has no tags."},
     "node domain": {"domain": "{node} is in the failure domain {domain}.", "": "{node} is in no failure domain."},
@@ -296,7 +298,7 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     },
     "alert silence": "New alerts[ of the rule {rule}][ about {object_name}] are not sent until {until}.",
     "checklist dismiss": (
-        "The line {line} is dismissed. To bring it back: girginosvm cluster checklist dismiss --undo {line}"
+        "The checklist line {line} is dismissed. To show it again: girginosvm cluster checklist dismiss --undo {line}"
     ),
     "checklist restore": "The line {line} counts again.",
     "safeguard set": "The safeguard {safeguard} is {state}.",
@@ -336,12 +338,14 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup undelete": "The deleted backup of {name} is in its list again.",
     "vm backup cancel": "The backup of {vm} is being cancelled.",
     "vm backup protect": {
-        "off": "The backup is no longer protected.[ At {differs_at} it still is; --all-places ends that too.]",
-        "": "The backup is protected from deletion.[ At {differs_at} it is not; --all-places protects it there too.]",
+        "off": "The backup is no longer protected.[ It is still protected at {differs_at}; --all-places ends that "
+        "protection too.]",
+        "": "The backup is protected from deletion.[ It is not protected at {differs_at}; --all-places protects it "
+        "there too.]",
     },
     "vm backup restore": "{vm} was restored[ and {status}].",
-    "vm backup rm": "The backup was deleted. While `vm backup list --deleted` has it, this brings it back: "
-    "girginosvm vm backup undelete {backup}",
+    "vm backup rm": "The backup was deleted. As long as `vm backup list --deleted` shows the backup, you can "
+    "bring it back: girginosvm vm backup undelete {backup}",
     "vm backup run": "{vm} was backed up[ to {destination}]. The backup is {backup}.",
     "vm backup verify": "The data of the backup is intact.",
     "retention set": "Events are kept for {event_days}, and operations for {operation_days}.",
@@ -352,9 +356,10 @@ _ACCESS: Final[dict[str, str | dict[str, str]]] = {
     "auth provider rm": "The identity provider {provider} was deleted with its users.",
     "auth provider set": "The identity provider {name} was changed.",
     "auth provider test": "The identity provider {name} answers.[ The user is {dn}.][ The role is {role}.]"
-    "[ The primary group {uncounted_group} counts only with --primary-group.]",
+    "[ The primary group {uncounted_group} is used only with --primary-group.]",
     "auth set": "A session lasts {session_length}.[ A second factor is required of: {require_totp}.]",
-    "access grant": "{who} has the role {role} in project {project}.[ Its role {cluster_role} holds in all projects.]",
+    "access grant": "{who} has the role {role} in project {project}."
+    "[ Its role {cluster_role} applies in all projects.]",
     "access revoke": "The grant of {who} in project {project} was revoked.[ It still has the role {role} there.]",
     "token create": "The API token {name} has the role {role}[ until {expires_at}]. Copy it now: it is shown once.",
     "token revoke": "The API token {token} was revoked.",
@@ -368,7 +373,7 @@ _ACCESS: Final[dict[str, str | dict[str, str]]] = {
     "user passkey rm": "The passkey {name} was deleted.",
     "user passkey set": "The passkey is now named {name}.",
     "user totp confirm": "The second factor is on. Keep the recovery codes: they are shown once.",
-    "user totp disable": "The codes of the app no longer sign in.",
+    "user totp disable": "The codes of the authenticator app are no longer accepted.",
     "user totp enable": "A secret for the second factor of {email} was created.",
     "user totp recovery-codes": "The recovery codes were replaced. Keep the new ones: they are shown once.",
     "user totp reset": "The second factor of {user} was removed.",

@@ -283,7 +283,7 @@ def _add_global_options(parser: argparse.ArgumentParser, command: CliCommand) ->
     takes_token = any(field["name"] == "token" and field.get("sensitive") for field in command["fields"])
     for flags, settings in _global_options():
         if takes_token and flags == ("--token-file",):
-            settings["help"] = "file with the token, - is standard input; beside --token: the one for --url"
+            settings["help"] = "file with the token, - is standard input; together with --token: the token for --url"
         dest = "_" + flags[-1][2:].replace("-", "_")
         if own_flags & set(flags):  # the flag sets the command's own field, so the global option has no value
             parser.set_defaults(**{dest: None})
@@ -364,7 +364,10 @@ def _add_option(
         group.add_argument(flag, dest=field["name"], **{**settings, "help": argparse.SUPPRESS})
     if flags := secret_file_flags(field):
         group.add_argument(
-            *flags, dest=f"_file_{field['name']}", metavar="FILE", help="file with it; - is standard input"
+            *flags,
+            dest=f"_file_{field['name']}",
+            metavar="FILE",
+            help="read that value from a file; - is standard input",
         )
 
 

@@ -65,7 +65,7 @@ def describe(family: Family, prog: str) -> str:
         lines.append(f"  {prog} {usage}")
         lines += textwrap.wrap(text, width, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False)
     example = next(name for command in family.forms if (name := shown_name(command["name"])) != family.name)
-    combined = ["One line can have several forms."] if family.name in _COMBINABLE else []
+    combined = ["You can combine several of these forms in one command."] if family.name in _COMBINABLE else []
     return "\n".join([*lines, "", *combined, f"Details of a form: {prog} {example} --help"])
 
 

@@ -70,7 +70,7 @@ class MistakenOptions:
         options = self._invocation.options
         self._refuse_key()
         if self._is_doubtful("ca") and not (options._url or self._default_url):
-            raise usage_error("--ca is the CA of the node at --url, and there is no --url", self._question("ca"))
+            raise usage_error("--ca names the CA of the node at --url, but --url is missing", self._question("ca"))
         is_new_url = (options._url or "").rstrip("/") != self._default_url.rstrip("/")
         if not (is_new_url and self._is_doubtful("url") and not self._has_own("url")):
             return

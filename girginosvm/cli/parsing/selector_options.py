@@ -40,7 +40,7 @@ def add_options(parser: argparse.ArgumentParser, command: CliCommand) -> None:
     if flags:
         text = "whether a VM must meet all of these options (default), or any"
         group.add_argument("--match", dest="_match", action=StoreOnce, choices=("all", "any"), help=text)
-    text = "only VMs that `vm list --filter` shows with it"
+    text = "only VMs that match this condition, as in `vm list --filter`"
     group.add_argument("--filter", dest="_filter", action=JoinWithCommas, metavar="FILTER", help=text)
 
 

@@ -20,14 +20,14 @@ _MAX_OUTAGE_S: Final = 1800.0  # the node that answers reboots, too
 _MAX_NAMES: Final = 10
 _RESTARTS: Final = {"poweroff": "power-off", "network": "network change"}
 _STEPS: Final = {
-    "check": "checking what it needs",
+    "check": "checking what the host needs",
     "download": "downloading packages",
     "drain": "moving its VMs away",
     "install": "installing packages",
     "handover": "preparing its {restart}",
     "restart": "{restart}",
     "verify": "testing the host",
-    "copies": "waiting for its copies of disks",
+    "copies": "waiting for its disk copies",
     "return": "bringing its VMs back",
     "done": "done",
 }
@@ -53,7 +53,9 @@ def _run_one(invocation: Invocation, client: Client, console: Console) -> int:
         _ask(invocation, client, console)
     answer = remote.send(invocation, client, can_server_wait=False)[0].value
     if invocation.values.get("accept_missing") and answer["state"] == "running":
-        console.print_message("--accept-missing has no effect while the run works; repeat it when the run has stopped")
+        console.print_message(
+            "--accept-missing has no effect while the run is in progress; repeat it when the run has stopped"
+        )
     if is_dry_run:
         _print_dry_run(answer, invocation, console)
     elif invocation.options._no_wait or answer.get("starts_at"):
@@ -140,7 +142,7 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
         console.print_message(f"it continues: {hint}")
         raise
     if status is None:
-        console.print_message(f"{console.prog}: the end of the run was not seen. To see its state: {hint}")
+        console.print_message(f"{console.prog}: stopped waiting before the end of the run. To see its state: {hint}")
         return STILL_RUNNING
     if not console.has_reader(invocation):
         console.print_result(status, invocation)
@@ -157,7 +159,7 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
 def _result_lines(status: dict[str, Any]) -> Iterator[str]:
     """Yield what a host lacks, and the VMs that have not returned. A node of an older release names neither."""
     if status.get("test") == "passed":
-        yield "the cluster has passed the steps of the acceptance test that the packages concern"
+        yield "the cluster has passed the steps of the acceptance test that are affected by the upgraded packages"
     for thing in status.get("missing", ()):
         yield f"missing on {thing['node']}: {thing['why']}"
         yield f"  to do: {thing['advice']}"

@@ -51,7 +51,7 @@ def describe_conversion(invocation: Invocation, preview: Preview) -> list[str]:
 
 def warn_of_snapshots(invocation: Invocation, preview: Preview) -> str:
     """Return what the removal of a disk does to the snapshots of its VM, if the VM has some."""
-    text = "The disk's part of each snapshot goes with it: no revert brings the disk or its earlier data back."
+    text = "The disk's data in all snapshots is deleted too: a revert cannot bring back the disk or its earlier data."
     return text if preview.get("snapshots") else ""
 
 
@@ -88,7 +88,7 @@ def refuse_vm_deletion(invocation: Invocation, preview: Preview) -> None:
     """Refuse to delete a VM that is protected or running."""
     if preview.get("delete_protection"):
         detail = f"cannot delete VM {preview['name']}: it is protected against deletion"
-        hint = f"end that first: girginosvm vm set {preview['name']} --no-delete-protection"
+        hint = f"switch that protection off first: girginosvm vm set {preview['name']} --no-delete-protection"
         raise CliError("Conflict", "vm-delete-protected", detail, hint=hint)
     if _is_on(preview) and not invocation.values.get("force"):
         name = preview.get("name") or invocation.values.get("vm")

@@ -39,7 +39,7 @@ def host_log(invocation: Invocation, client: Client, console: Console, answer: A
 def upgrade_output(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
     """Print what dnf has written."""
     console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in answer["lines"])
-    _print_notes(console, "" if answer["lines"] else "dnf has written nothing in the last turn of this host.")
+    _print_notes(console, "" if answer["lines"] else "dnf wrote no output when this host was last part of a run.")
 
 
 def downtime(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:

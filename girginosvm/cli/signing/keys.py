@@ -29,6 +29,9 @@ def load_key(path: Path) -> Ed25519PrivateKey:
     except (ValueError, TypeError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, Ed25519PrivateKey):
-        raise usage_error(f"{path} is no Ed25519 key in PEM format without a password", "name a new file to create one")
+        raise usage_error(
+            f"{path} is not an unencrypted Ed25519 key in PEM format",
+            "to create a key, name a file that does not exist yet",
+        )
     public_path(path).write_bytes(key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo))
     return key

@@ -39,7 +39,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
     suffix = target.rpartition(".")[2].lower()
     if suffix in ("vmdk", "vdi", "vhd", "vhdx", "raw", "img", "ovf"):
         raise usage_error(
-            f"an export cannot be a {suffix} file", "export it as qcow2; qemu-img convert makes the others"
+            f"an export cannot be a {suffix} file", "export the VM as qcow2, and convert the file with qemu-img convert"
         )
     if suffix in ("ova", "qcow2") and invocation.values.setdefault("type", suffix) != suffix:
         raise usage_error(f"--kind {invocation.values['type']} does not fit the name {target}", "leave out --kind")
@@ -73,7 +73,7 @@ def _make_export(invocation: Invocation, client: Client, console: Console) -> st
 def _output(target: str, console: Console) -> Iterator[IO[bytes]]:
     """Open the new file. kill(1) and a closed terminal delete an unfinished one, as Ctrl-C does."""
     if target == "-" and console.stdout_is_tty:
-        raise usage_error("an export is not written to a terminal", "name a file, or use a pipe")
+        raise usage_error("cannot write an export to a terminal", "name a file, or use a pipe")
     with contextlib.ExitStack() as stack:
         for number in (signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) == signal.SIG_DFL:  # nohup(1) ignores one

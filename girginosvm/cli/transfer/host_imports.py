@@ -125,7 +125,7 @@ class _Run:
             detail += ", ".join(each["name"] for each in failed)
             hint = self._next_step()
             if refused or self._having("failed"):
-                hint = f"some have no copy; remove the causes, and repeat {console.prog} vm import --from-host"
+                hint = f"some VMs were not copied; remove the causes, and repeat {console.prog} vm import --from-host"
             body = {"code": failed[0]["problem"]["code"], "detail": detail, "hint": hint}
             raise error_from_response(409, body)
         if invocation.is_table:

@@ -24,7 +24,7 @@ def require_space(directory: Path, size_bytes: int = 0) -> int:
     free_bytes = (space.f_bavail - space.f_blocks * _RESERVED_PERCENT // 100) * space.f_frsize
     if free_bytes <= size_bytes:
         detail = phrase(
-            "the copy does not fit into {path}, where {percent}% of the disk stay free",
+            "the copy does not fit into {path}, where {percent}% of the disk must stay free",
             path=str(directory),
             percent=_RESERVED_PERCENT,
         )

@@ -60,7 +60,7 @@ class Freezer:
         if not is_frozen:
             return 0, problem
         if has_thawed_early:
-            return 0, "the guest has ended the freeze by itself"
+            return 0, "the guest has thawed its file systems by itself"
         return max(1, round((time.monotonic() - began_s) * 1000)), ""
 
     def marked_vms(self) -> list[str]:

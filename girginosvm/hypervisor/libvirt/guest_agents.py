@@ -54,7 +54,10 @@ def agent_turn(domain: Any, purpose: Purpose, *, timeout_s: int, wait_s: float) 
 
     with _questions_changed:
         if not _questions_changed.wait_for(is_free, wait_s):
-            detail = "the guest agent was not asked: earlier questions to guests have no answer yet; try again later"
+            detail = (
+                "the guest agent was not contacted, because earlier requests to guest agents are still waiting for "
+                "an answer; try again later"
+            )
             raise HostError("guest-agent-failed", detail)
         _questions[vm] = purpose
     try:

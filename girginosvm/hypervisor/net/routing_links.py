@@ -36,7 +36,11 @@ def link_commands(
     if network.bridge not in links:
         raise HostError("bridge-failed", f"bridge {network.bridge} does not exist")
     if (network.vlan or network.kind == "routed") and uplink not in links:
-        what = f"its uplink {uplink} does not exist" if uplink else "it has no default route to find its uplink by"
+        what = (
+            f"its uplink {uplink} does not exist"
+            if uplink
+            else "its uplink is unknown, because the host has no default route"
+        )
         raise HostError("bridge-failed", f"{what}; name the network card in the setting uplink")
     commands = []
     if network.kind in ("routed", "vpc") and links[network.bridge]["address"] != GATEWAY_MAC:

@@ -116,9 +116,9 @@ def _use_by_host(found: Hardware) -> Message | None:
     if found.usb_devices:
         return phrase("the USB device {address} is plugged into it", address=found.usb_devices[0])
     if found.virtual_functions:
-        return phrase("it has virtual functions, which VMs can have in its place")
+        return phrase("it has virtual functions; give those to VMs instead")
     if found.is_console and found.driver != _STUB and not _is_bound_to_vfio(found):
-        return phrase("it shows the console of the host")
+        return phrase("the host uses it for its console")
     return None
 
 
@@ -127,9 +127,11 @@ def _need_to_unbind(found: Hardware, detaches: bool) -> Message | None:
     if not _has_host_driver(found) or ((detaches or found.card) and _can_be_detached(found)):
         return None
     if found.kind == "usb":
-        return phrase("the host's network driver {name} has it; keep that driver off it", name=found.driver)
+        return phrase(
+            "it is bound to the host's network driver {name}; keep that driver from binding to it", name=found.driver
+        )
     return phrase(
-        "the host's driver {name} has it; if the host does not need it, run there: "
+        "it is bound to the host's driver {name}; if the host does not need the device, run on the host: "
         "driverctl set-override {address} vfio-pci",
         name=found.driver,
         address=found.address,
@@ -162,7 +164,7 @@ def _other_owner(found: Hardware, group: list[Hardware], own: list[Hardware]) ->
     chosen = min(filter(_is_listed, group), key=_precedence)
     if chosen not in own:
         return phrase("it shares its IOMMU group with another device, {address}", address=chosen.address)
-    return None if own[0] is found else phrase("it goes to a VM together with {address}", address=own[0].address)
+    return None if own[0] is found else phrase("it is passed to a VM together with {address}", address=own[0].address)
 
 
 def _precedence(found: Hardware) -> tuple[bool, bool, bool]:

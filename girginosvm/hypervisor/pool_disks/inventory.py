@@ -81,7 +81,7 @@ def _find_reason(device: Path, disk: HostDisk, *, is_unique: bool) -> Message | 
     if holders := sorted(read_text(holder / "dm/name") or holder.name for holder in device.glob("holders/*")):
         return phrase("it is a part of {name}", name=holders[0])
     if not is_unique:
-        return phrase("another device has the same ID, as a second path to one disk has")
+        return phrase("another device has the same ID; this may be a multipath disk")
     if read_number(device / "ro"):
         return phrase("it is read-only")
     return phrase("it is smaller than 1 GiB") if disk.size_bytes < MIN_DISK_BYTES else None

@@ -42,12 +42,12 @@ async def verify(data: bytes, signature: bytes, *, namespace: str, public_key: s
     raise SafetyCheckFailed(
         "release-foreign",
         phrase(
-            "{name} is signed with the foreign key {key}, not with the installed key {installed}",
+            "{name} is signed with the unknown key {key}, not with the installed key {installed}",
             name=name,
             key=signer[0],
             installed=fingerprint(public_key),
         ),
-        hint=phrase("get the release from the publisher of the installed one"),
+        hint=phrase("get the release from the publisher of the installed release"),
     )
 
 

@@ -47,7 +47,7 @@ async def convert_upload(
             return UploadFacts()
         archive, disk = await _unpack(path, save, disk_number)
         if disk_number and not archive.kind:
-            raise unsafe_image_error("the file is no OVA, and has only one disk; leave out --disk")
+            raise unsafe_image_error("the file is not an OVA, and has only one disk; leave out --disk")
         image = disk
         if disk.kind != "qcow2" and has_qemu_img:
             await _convert(path, disk, max_bytes)

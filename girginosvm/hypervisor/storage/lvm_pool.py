@@ -137,7 +137,7 @@ async def _create(spec: VolumeSpec, thin_pool: str) -> bool:
 
 async def _create_snapshot(spec: VolumeSpec, thin_pool: str) -> None:
     if not thin_pool:
-        raise HostError("snapshot-unsupported", f"{spec.origin} cannot have snapshots: it is in no thin pool")
+        raise HostError("snapshot-unsupported", f"{spec.origin} cannot have snapshots: it is not in a thin pool")
     try:
         await lvm.create_snapshot(spec.path, spec.origin)
     except HostError:

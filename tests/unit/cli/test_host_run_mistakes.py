@@ -47,7 +47,7 @@ def test_scheduled_run_shows_its_time_and_no_work():
     hosts = [{"name": "h1", "step": "check", "failed": False}]
     status = {"kind": "upgrade", "starts_at": "2027-05-18T02:00:00Z", "hosts": hosts, "why": "", "code": ""}
     assert _progress_lines(status | {"state": "scheduled"}) == ["begins at 2027-05-18T02:00:00Z"]
-    assert _progress_lines(status | {"state": "checking"}) == ["h1: checking what it needs"]
+    assert _progress_lines(status | {"state": "checking"}) == ["h1: checking what the host needs"]
 
 
 def test_failover_time_of_a_pool_says_what_it_assumes():

@@ -83,7 +83,7 @@ def test_guests_that_do_not_shut_down_delay_neither_the_shutdown_of_another_nor_
 def test_guest_has_one_open_question():
     with (
         agent_turn(Domain(), "change", timeout_s=5, wait_s=0),
-        pytest.raises(HostError, match="no answer yet"),
+        pytest.raises(HostError, match="still waiting for an answer"),
         agent_turn(Domain(), "brief", timeout_s=5, wait_s=0),
     ):
         pytest.fail("it was asked twice")

@@ -62,7 +62,10 @@ class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
     stop_unmovable: StopUnmovable = False
     test: Annotated[
         bool | None,
-        field("End with the steps of the acceptance test that the packages concern. Default: safeguard upgrade-test."),
+        field(
+            "End with the steps of the acceptance test that are affected by the upgraded packages. Default: "
+            "safeguard upgrade-test."
+        ),
     ] = None
     dry_run: DryRun = False
 

@@ -56,7 +56,9 @@ def gateway_address(network: Network, text: str) -> str:
 )
 class PinGateway(Command, frozen=True, kw_only=True):
     """All nodes then drop and report ARP and neighbour discovery in which another device claims the address. An IPv6
-    pin also blocks other routers' advertisements. A wrong pin disconnects the bridge, so the gateway is asked first."""
+    pin also blocks other routers' advertisements. A wrong pin disconnects the VMs on the bridge, so the node first asks
+    the gateway for its MAC address.
+    """
 
     bridge: Bridge
     ip: Gateway = ""
@@ -69,7 +71,7 @@ class PinGateway(Command, frozen=True, kw_only=True):
             separated=True,
         ),
     ] = ()
-    force: Annotated[bool, field("Pin it although the gateway does not answer with this MAC address.")] = False
+    force: Annotated[bool, field("Pin the address even if the gateway does not answer with this MAC address.")] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
         bridge, macs, pin = get_network(tx, self.bridge).bridge, ", ".join(self.macs), tx.new_id()
@@ -127,7 +129,9 @@ class ReportViolations(Command, frozen=True, kw_only=True):
     """Replaces the node's list. Each new sender becomes an event."""
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
-    violations: Annotated[tuple[PinViolation, ...], field("Those of the last hour.", max_length=MAX_VIOLATIONS)]
+    violations: Annotated[
+        tuple[PinViolation, ...], field("The violations of the last hour.", max_length=MAX_VIOLATIONS)
+    ]
     sequence: ReportNumber = 0
 
     def apply(self, tx: Tx) -> dict[str, str]:

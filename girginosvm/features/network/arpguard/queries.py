@@ -66,7 +66,9 @@ def _to_response(reader: Reader, pin: StoredPin) -> Pin:
     "GET /v1/arpguard", cli="arpguard status", permission="arpguard.read", summary="List pinned gateways", response=Pins
 )
 class ListPins(ListQuery, frozen=True, kw_only=True):
-    """With the devices that have claimed their addresses in the last hour. The event log has earlier ones."""
+    """The list also shows the devices that have claimed a pinned address in the last hour. Earlier violations are in
+    the event log.
+    """
 
     def fetch(self, reader: Reader) -> Pins:
         pins, cursor = load_page(StoredPin, reader, PINS_SQL, _COLUMNS, self)

@@ -40,8 +40,10 @@ PublicKey = Annotated[
     examples=("girginosvm cluster encryption set --enabled",),
 )
 class EnableEncryption(Command, frozen=True, kw_only=True):
-    """The nodes set up WireGuard (UDP ports 7789 and 7790) and test it. If a test fails, nothing changes. Otherwise
-    they drop clear text from then on. No guest stops; a replicated VM may be unprotected for a few seconds."""
+    """The nodes set up WireGuard (UDP ports 7789 and 7790) and test it. If a test fails, nothing changes. Otherwise the
+    nodes drop unencrypted packets of these kinds from then on. No guest stops; a replicated VM may be unprotected for a
+    few seconds.
+    """
 
     def apply(self, tx: Tx) -> dict[str, str]:
         require_no_run_at_work(tx)
@@ -53,7 +55,10 @@ class EnableEncryption(Command, frozen=True, kw_only=True):
                 hint=phrase("bring them back or remove them, and repeat the command"),
             )
         if not is_on and (reason := switch.obstacle(tx)):
-            hint = phrase("switching may disconnect its copies for a moment; wait until that has ended")
+            hint = phrase(
+                "switching the encryption may disconnect the VM's disk copies for a moment; wait until the "
+                "problem is over"
+            )
             raise SafetyCheckFailed("encryption-blocked", reason, hint=hint)
         tx.event("cluster.encryption-on-asked", "cluster", "", event_text("cluster.encryption-on-asked"))
         return {"operation": switch.begin(tx, "on" if is_on else "testing")}
@@ -80,7 +85,7 @@ class DisableEncryption(Command, frozen=True, kw_only=True):
         if not self.force:
             require_no_run_at_work(tx)
         if load_setting(tx).phase == "on" and not self.force and (reason := switch.obstacle(tx)):
-            hint = phrase("wait until that has ended; with --force, the VM may pause or fail over")
+            hint = phrase("wait until the problem is over; with --force, the VM may pause or fail over")
             raise SafetyCheckFailed("encryption-blocked", reason, hint=hint)
         tx.event("cluster.encryption-off-asked", "cluster", "", event_text("cluster.encryption-off-asked"))
         return {"operation": switch.begin(tx, "off")}

@@ -48,6 +48,8 @@ class EncryptionStatus(msgspec.Struct, frozen=True, kw_only=True):
     examples=("girginosvm status --encryption", "girginosvm status --encryption --node h2"),
 )
 class ShowEncryption(AgentRequest, frozen=True, kw_only=True):
-    """Each node reads the state of its kernel now, and sends test packets through its tunnels. A witness has none."""
+    """Each node reads the state of its kernel now, and sends test packets through its tunnels. A witness has no
+    tunnels.
+    """
 
     node: Annotated[str, field("Node, by name or ID; empty: all.", resource="node", max_length=63)] = ""

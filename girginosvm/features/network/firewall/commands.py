@@ -38,7 +38,7 @@ Rules = Annotated[
     field('A rule in JSON, such as {"protocol": "tcp", "ports": "22"}. They replace all rules.', flag="rule"),
 ]
 ConfirmWithin = Annotated[
-    str, field("Return to the present rules after this time, such as 2m, unless `fw confirm` is run.", max_length=32)
+    str, field("Undo the change after this time, such as 2m, unless `fw confirm` is run.", max_length=32)
 ]
 
 
@@ -99,9 +99,10 @@ def _start_operation(tx: Tx, firewall: VmFirewall, expires_at_ms: int) -> Firewa
     ),
 )
 class SetFirewall(Command, frozen=True, kw_only=True):
-    """A file replaces the whole firewall, or nothing if it has an error. Options replace only their part. Incoming
-    connections that no rule accepts are dropped, unless you set another default. Open connections stay open, until
-    `fw apply --end-connections`."""
+    """A file replaces the whole firewall; if the file has an error, nothing changes. An option replaces only its own
+    part of the firewall. Incoming connections that no rule accepts are dropped, unless you set another default. Open
+    connections stay open, until `fw apply --end-connections`.
+    """
 
     vm: VmRef
     document: Document = ""
@@ -150,7 +151,7 @@ class SetFirewall(Command, frozen=True, kw_only=True):
 )
 class SetPreset(Command, frozen=True, kw_only=True):
     """Incoming TCP ports: `web` 80 and 443, `db` 3306 and 5432 from the VM's own network, `ssh-only` 22, `locked` none.
-    `open` removes the firewall. The VM's own connections always work. It leaves its security groups."""
+    `open` removes the firewall. Outgoing connections always work. The VM is removed from its security groups."""
 
     vm: VmRef
     name: Annotated[Preset, field("The preset.")]
@@ -172,7 +173,7 @@ class SetPreset(Command, frozen=True, kw_only=True):
     examples=("girginosvm fw apply web01 --end-connections",),
 )
 class ApplyFirewall(Command, frozen=True, kw_only=True):
-    """Waits until they are in force, and sets their counters to 0. `fw set` and `fw set --preset` do not need it."""
+    """Waits until the rules are in force, and sets their counters to 0. You do not need this command after `fw set`."""
 
     vm: VmRef
     end_connections: Annotated[
@@ -210,7 +211,7 @@ def _end_connections(tx: Tx, firewall: VmFirewall) -> None:
     levels=(2,),
 )
 class ConfirmFirewall(Command, frozen=True, kw_only=True):
-    """Try a new connection first: those that were open before do not depend on the new rules."""
+    """Test with a new connection first: the new rules do not affect connections that were already open."""
 
     vm: VmRef
 
@@ -247,7 +248,7 @@ class ReportFirewalls(Command, frozen=True, kw_only=True):
     """Also records that rules have expired. The node does not wait for that, so they expire without a quorum too."""
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
-    firewalls: Annotated[tuple[FirewallReport, ...], field("Those that have changed.", max_length=MAX_REPORTED)]
+    firewalls: Annotated[tuple[FirewallReport, ...], field("The firewalls that have changed.", max_length=MAX_REPORTED)]
     sequence: ReportNumber = 0
 
     def apply(self, tx: Tx) -> dict[str, str]:

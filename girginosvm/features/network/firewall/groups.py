@@ -165,7 +165,7 @@ class SetGroup(Command, frozen=True, kw_only=True):
     levels=(2,),
 )
 class RemoveGroup(Command, frozen=True, kw_only=True):
-    """No VM may be in it, and no rule may name it."""
+    """The group must have no VMs, and no rule may refer to it."""
 
     group: GroupRef
 

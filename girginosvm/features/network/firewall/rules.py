@@ -95,7 +95,10 @@ def normalize(rules: Iterable[FirewallRule]) -> tuple[FirewallRule, ...]:
 def _normalize(rule: FirewallRule, max_address_chars: int) -> FirewallRule:
     if rule.destination if rule.direction == "in" else rule.source:
         raise ValueError(
-            phrase("one side is the VM itself: use source with the direction in, and destination with out")
+            phrase(
+                "a rule names only the remote side: use source for the direction in, and destination for the "
+                "direction out"
+            )
         )
     if rule.ports and rule.protocol not in PORT_PROTOCOLS:
         raise ValueError(phrase("ports need the protocol tcp, udp or sctp"))

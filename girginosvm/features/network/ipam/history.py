@@ -60,10 +60,12 @@ class LeasePeriods(msgspec.Struct, frozen=True):
     examples=("girginosvm net address list --history 203.0.113.7 --at 2026-05-18T14:30+03:00",),
 )
 class ListLeaseHistory(ListQuery, frozen=True, kw_only=True):
-    """Also deleted VMs, for as long as events are kept. An IPv6 address finds the VM that had its /64."""
+    """The list includes deleted VMs, for as long as events are kept. An IPv6 address finds the VM that had its /64."""
 
     address: Annotated[str, field("IP address; empty: all.", max_length=49)] = ""
-    at: Annotated[str, field("Only at this time, such as 2026-05-18T14:30; UTC without a zone.", max_length=64)] = ""
+    at: Annotated[
+        str, field("Only at this time, such as 2026-05-18T14:30. A time without a zone is UTC.", max_length=64)
+    ] = ""
 
     def fetch(self, reader: Reader) -> LeasePeriods:
         leases = " UNION ALL ".join(

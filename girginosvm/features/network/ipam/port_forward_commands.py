@@ -119,7 +119,9 @@ class AddForward(Command, frozen=True, kw_only=True):
     examples=("girginosvm net forward set tcp-2222 --vm web02",),
 )
 class ChangeForward(Command, frozen=True, kw_only=True):
-    """What you leave out stays, but another VM gets it at its first interface behind NAT. Open connections end."""
+    """Settings that you leave out do not change, with one exception: with another VM, the forward leads to that VM's
+    first interface behind NAT. Open connections end.
+    """
 
     forward: ForwardRef
     vm: Annotated[VmRef | None, field("Another VM, by name, project/name or ID.", resource="vm")] = None

@@ -80,7 +80,7 @@ class ListForwards(ListQuery, frozen=True, kw_only=True):
     response=PortForward,
 )
 class ShowForward(Query, frozen=True, kw_only=True):
-    """It has the address that its interface has at present."""
+    """The answer includes the present address of the interface that the forward leads to."""
 
     etag_rows = (("port_forward", "id"), ("port_forward_range", "id"))
     forward: ForwardRef

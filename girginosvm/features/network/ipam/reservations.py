@@ -82,7 +82,7 @@ def record_event(tx: Tx, kind: str, network: Network, text: str) -> None:
     response=Reservations,
 )
 class ListReservations(ListQuery, frozen=True, kw_only=True):
-    """No new VM gets them. `net address reserve` and `net address sync` add them."""
+    """Reserved addresses are not assigned to new VMs. `net address reserve` and `net address sync` add reservations."""
 
     def fetch(self, reader: Reader) -> Reservations:
         page, cursor = load_page(_ListedReservation, reader, _SQL, _COLUMNS, self)
@@ -139,7 +139,7 @@ class ReserveAddress(Command, frozen=True, kw_only=True):
     positionals=("address",),
 )
 class ReleaseAddress(Command, frozen=True, kw_only=True):
-    """The next VM may get it."""
+    """The address can then be assigned to a VM."""
 
     network: NetworkRef
     address: Address

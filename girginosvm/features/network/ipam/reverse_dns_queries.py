@@ -55,7 +55,7 @@ class ReverseZone(msgspec.Struct, frozen=True):
     response=ReverseNames,
 )
 class ListReverseNames(ListQuery, frozen=True, kw_only=True):
-    """A name ends when its VM gives the address back."""
+    """A name is deleted when its address is removed from the VM."""
 
     def fetch(self, reader: Reader) -> ReverseNames:
         rows, cursor = fetch_page(reader, _NAMES, {name: name for name in ReverseName.__struct_fields__}, self)
@@ -74,7 +74,7 @@ class ListReverseNames(ListQuery, frozen=True, kw_only=True):
     ),
 )
 class ShowReverseZone(Query, frozen=True, kw_only=True):
-    """They have no SOA and NS records: include them in your zone with $INCLUDE."""
+    """The output has no SOA and NS records: include it in your zone with $INCLUDE."""
 
     computes_long = True
     cidr: Annotated[str, field("The IPv4 or IPv6 network of the zone.", max_length=64)]

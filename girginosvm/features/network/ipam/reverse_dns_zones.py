@@ -38,7 +38,7 @@ def record_names(network: Network, zone: str) -> Callable[[Address], str]:
     example = _example_zone(network)
     raise ValueError(
         phrase(
-            "{zone} is not a reverse zone of {cidr}; one is {example}",
+            "{zone} is not a reverse zone of {cidr}; a valid zone is {example}",
             zone=repr(zone),
             cidr=str(network),
             example=example,

@@ -59,8 +59,8 @@ class ListSeenAddresses(AgentRequest, frozen=True, kw_only=True):
     levels=(2,),
 )
 class SyncAddresses(Command, frozen=True, kw_only=True):
-    """All nodes ask the guest agents of their VMs, also of unmanaged ones. Bridged networks are scanned with ARP: the
-    first 1,024 addresses of each range. Other differences are listed, for `net address repair`."""
+    """All nodes ask the guest agents of their VMs, including unmanaged VMs. Bridged networks are scanned with ARP: the
+    first 1,024 addresses of each range. Other differences are only listed; see `net address repair`."""
 
     network: OptionalNetwork = ""
     dry_run: DryRun = False
@@ -80,8 +80,9 @@ class SyncAddresses(Command, frozen=True, kw_only=True):
     examples=("girginosvm net address repair --dry-run",),
 )
 class RepairAddresses(SyncAddresses, frozen=True, kw_only=True):
-    """Like `net address sync`. It also restores missing leases, and releases what `net address sync` has reserved for
-    devices that are gone, if all nodes answer. No VM loses an address."""
+    """Does what `net address sync` does, and also restores missing leases. If all nodes answer, it releases the
+    addresses that `net address sync` has reserved for devices that are now gone. No VM loses an address.
+    """
 
 
 @action(
@@ -97,9 +98,12 @@ class CompareAddresses(Command, frozen=True, kw_only=True):
 
     network: OptionalNetwork = ""
     dry_run: DryRun = False
-    repairs: Annotated[bool, field("Also release and restore.")] = False
-    seen: Annotated[tuple[SeenAddress, ...], field("Without those that match a lease.", max_length=MAX_SEEN)] = ()
-    incomplete: Annotated[tuple[str, ...], field("Why some may be missing.")] = ()
+    repairs: Annotated[bool, field("Also release unused addresses and restore missing leases.")] = False
+    seen: Annotated[
+        tuple[SeenAddress, ...],
+        field("The addresses that were seen, except those that match a lease.", max_length=MAX_SEEN),
+    ] = ()
+    incomplete: Annotated[tuple[str, ...], field("Why the list of seen addresses may be incomplete.")] = ()
 
     def apply(self, tx: Tx) -> Comparison:
         differences = [

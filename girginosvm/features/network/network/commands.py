@@ -54,8 +54,9 @@ _RangeLimit = Annotated[str, msgspec.Meta(max_length=15)]
 )
 class AddNetwork(NetworkFields, frozen=True, kw_only=True):
     """Every node creates the bridge, if it does not exist. VMs in the network get their addresses from the range.
-    Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. With `--file`, this is
-    `net create --file`."""
+    Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. `--file` creates several networks from
+    a file.
+    """
 
     def validate(self) -> None:
         check_dhcp(define_network(self.without_ranges()), self.dhcp)
@@ -139,7 +140,7 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
     add_addresses: Annotated[
         Addresses, field("Single addresses to add.", flag="add-address", max_length=1024, separated=True)
     ] = ()
-    all_nodes: Annotated[bool, field("Let all nodes have a network that was made for one.")] = False
+    all_nodes: Annotated[bool, field("Make a network that was limited to one node available on all nodes.")] = False
     dns: Annotated[
         Annotated[Addresses, msgspec.Meta(max_length=4)] | None,
         field('DNS servers, instead of the present ones; "": those of the node.', separated=True, unique=True, since=2),

@@ -104,7 +104,11 @@ class NetworkFields(Command, frozen=True, kw_only=True):
     project: Annotated[str, field("The only project whose VMs may use it; empty: all.", max_length=63, since=2)] = ""
     firewall: Annotated[
         Literal["auto", "open", "web", "db", "ssh-only", "locked"],
-        field("Preset for new VMs; auto: locked for public addresses with VLAN, routing or IPv6, else open.", since=2),
+        field(
+            "Firewall preset for new VMs; auto: locked for public addresses with a VLAN, routing or IPv6, "
+            "otherwise open.",
+            since=2,
+        ),
     ] = "auto"
     dhcp: Annotated[
         bool | None, field("The nodes tell VMs their addresses by DHCP. Default: on, except on a bridge.", since=3)
@@ -123,7 +127,10 @@ def define_network(command: NetworkFields) -> NetworkDefinition:
     if command.vlan and network.kind != "bridge":
         raise invalid(
             "/vlan",
-            phrase("a VLAN is connected to the bridge; a network of the kind {kind} has none", kind=network.kind),
+            phrase(
+                "only a network of the kind bridge can have a VLAN, and this network is of the kind {kind}",
+                kind=network.kind,
+            ),
         )
     network = _with_ipv6(command, network)
     check_name_servers(command)
@@ -231,7 +238,8 @@ def _with_ipv4(command: NetworkFields) -> NetworkDefinition:
     if command.addresses or (net is not None and net.prefixlen == 32):
         if command.gateway:
             detail = phrase(
-                "the gateway {gateway} is outside the network; single addresses need none", gateway=command.gateway
+                "the gateway {gateway} is outside the network; single addresses do not need a gateway",
+                gateway=command.gateway,
             )
             raise invalid("/gateway", phrase("{detail}, because the node routes them", detail=detail))
         if command.kind in ("nat", "vpc") or command.range_start or command.range_end or (net and net.prefixlen < 32):
@@ -352,7 +360,8 @@ def _with_ipv6(command: NetworkFields, network: NetworkDefinition) -> NetworkDef
         raise invalid(
             "/gateway6",
             phrase(
-                "only a bridge has an IPv6 gateway; where the node routes, it is {link_gateway6}",
+                "an IPv6 gateway can be set only for a network of the kind bridge; if the node routes, the "
+                "gateway is {link_gateway6}",
                 link_gateway6=LINK_GATEWAY6,
             ),
         )

@@ -34,12 +34,14 @@ class CreateVpc(Command, frozen=True, kw_only=True):
     name: Annotated[Name, field("Name of the VPC.")]
     cidr: Annotated[str, field("IPv4 network, such as 10.0.0.0/24.", max_length=31)]
     project: Annotated[str, field("Project whose VMs may use it.", min_length=1, max_length=63)] = "default"
-    isolated: Annotated[bool, field("No gateway. Otherwise the first address leads outside, with NAT.")] = False
+    isolated: Annotated[
+        bool, field("Create the VPC without a gateway. Otherwise its first address is a gateway with NAT.")
+    ] = False
     cidr6: Annotated[str, field("IPv6 network, for use inside the VPC.", max_length=49)] = ""
     dns: Annotated[
         Addresses, field("DNS servers; empty: those of the VM's node.", max_length=4, separated=True, unique=True)
     ] = ()
-    mtu: Annotated[int, field("MTU in bytes; at least 50 less than between the nodes.", ge=576, le=9166)] = 1450
+    mtu: Annotated[int, field("MTU in bytes; at least 50 less than the MTU between the nodes.", ge=576, le=9166)] = 1450
     dhcp: Annotated[bool | None, field("The nodes tell VMs their addresses by DHCP. Default: on.", since=2)] = None
 
     def as_network(self, bridge: str = "vpc-new") -> AddNetwork:
@@ -55,7 +57,7 @@ class CreateVpc(Command, frozen=True, kw_only=True):
 
 @action("GET /v1/vpcs", cli="vpc list", permission="network.read", summary="List VPCs", response=Networks)
 class ListVpcs(ListQuery, frozen=True, kw_only=True):
-    """`net show` has the details of one."""
+    """`net show` shows the details of a VPC."""
 
     def fetch(self, reader: Reader) -> Networks:
         return list_networks(reader, self, "WHERE kind = 'vpc'")
@@ -71,7 +73,7 @@ class ListVpcs(ListQuery, frozen=True, kw_only=True):
     levels=(2,),
 )
 class RemoveVpc(Command, frozen=True, kw_only=True):
-    """No VM may have an interface in it."""
+    """No VM may have an interface in the VPC."""
 
     vpc: Annotated[NameOrId, field("VPC, by name or ID.", resource="vpc")]
 

@@ -31,7 +31,8 @@ class ReportStorageHealth(Command, frozen=True, kw_only=True):
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     parts: Annotated[
-        tuple[StoragePart, ...], field("All disks, and the other parts that are not in order.", max_length=MAX_PARTS)
+        tuple[StoragePart, ...],
+        field("All disks, and the other parts of the storage that have a problem.", max_length=MAX_PARTS),
     ]
 
     def apply(self, tx: Tx) -> dict[str, int]:

@@ -25,7 +25,7 @@ _REPLACE_NOW: Final = phrase(
 )
 _REPLACE_SOON: Final = phrase("check that its VMs have backups, and plan to replace the disk")
 _WATCH: Final = phrase("replace the disk if the number grows; for details: smartctl -x /dev/{name}", name="NAME")
-_CABLES: Final = phrase("check its cable and controller, and replace the disk if they are in order: journalctl -k")
+_CABLES: Final = phrase("check the cable and the controller, and replace the disk if both are fine: journalctl -k")
 _ASK_DISK: Final = phrase("run on the node: smartctl -x /dev/{name}", name="NAME")
 _MAKE_ROOM: Final = phrase("delete what is not needed, or enlarge it")
 _DELETE_FILES: Final = phrase("delete small files that are not needed; du --inodes finds them")
@@ -37,7 +37,7 @@ _REPAIR: Final = phrase("look for the cause on the node, and repair the file sys
 RULES: Final = {
     "missing": Rule(
         "fail",
-        phrase("the disk has vanished"),
+        phrase("the disk has disappeared"),
         phrase("connect it again, or replace it and then repair its RAID array or run girginosvm storage pool accept"),
     ),
     "offline": Rule("fail", phrase("the kernel has taken the disk offline"), _CABLES),
@@ -57,17 +57,17 @@ RULES: Final = {
     ),
     "raid-degraded": Rule(
         "fail",
-        phrase("the array lacks a disk"),
+        phrase("the array is degraded: a disk is missing"),
         phrase("replace the disk, and add the new one: mdadm /dev/{name} --add DEVICE", name="NAME"),
     ),
     "pool-problem": Rule(
         "fail", phrase("the pool cannot be used"), phrase("girginosvm storage pool list shows the reason")
     ),
-    "device-lost": Rule("fail", phrase("a disk below it has vanished"), _CABLES),
+    "device-lost": Rule("fail", phrase("one of its disks has disappeared"), _CABLES),
     "unreadable": Rule("fail", phrase("its file system or volume group cannot be read"), _REPAIR),
     "read-only": Rule("fail", phrase("its file system is read-only"), _REPAIR),
     "space-full": Rule("fail", phrase("it is full"), _MAKE_ROOM),
-    "inodes-full": Rule("fail", phrase("it has no room for more files"), _DELETE_FILES),
+    "inodes-full": Rule("fail", phrase("it has no free inodes"), _DELETE_FILES),
     "metadata-full": Rule("fail", phrase("the metadata of the thin pool is nearly full"), _EXTEND_METADATA),
     "pending-sectors": Rule("warn", phrase("the disk has sectors that it cannot read"), _REPLACE_SOON),
     "media-errors": Rule("warn", phrase("the disk has had errors that it could not correct"), _WATCH),
@@ -78,7 +78,7 @@ RULES: Final = {
     "smart-timeout": Rule("warn", phrase("the disk does not answer smartctl"), _CABLES),
     "raid-rebuilding": Rule("warn", phrase("the array is being rebuilt"), _SHOW_ARRAY),
     "space-low": Rule("warn", phrase("it has little free space"), _MAKE_ROOM),
-    "inodes-low": Rule("warn", phrase("it has room for few more files"), _DELETE_FILES),
+    "inodes-low": Rule("warn", phrase("it has few free inodes"), _DELETE_FILES),
     "metadata-low": Rule("warn", phrase("the metadata of the thin pool is filling up"), _EXTEND_METADATA),
     "unreachable": Rule(
         "unknown",
@@ -99,9 +99,14 @@ RULES: Final = {
     "smart-unsupported": Rule(
         "unknown",
         phrase("the disk offers no SMART data"),
-        phrase("behind a RAID controller, use the program of its maker; otherwise try smartctl --smart=on"),
+        phrase(
+            "for a disk behind a RAID controller, use the tool of the controller's vendor; otherwise try "
+            "smartctl --smart=on"
+        ),
     ),
-    "asleep": Rule("unknown", phrase("the disk sleeps, and has no SMART data of the last 24 hours"), _ASK_DISK),
+    "asleep": Rule(
+        "unknown", phrase("the disk is in standby, and there is no SMART data from the last 24 hours"), _ASK_DISK
+    ),
     "kernel-log-unreadable": Rule(
         "unknown",
         phrase("the kernel's log cannot be read, so I/O errors are not seen"),

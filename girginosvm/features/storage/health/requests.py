@@ -17,8 +17,9 @@ from girginosvm.features.storage.health.responses import StorageHealth
 )
 class ShowStorageHealth(AgentRequest, frozen=True, kw_only=True):
     """Every node reads SMART, the kernel's I/O errors, software RAID, and the free space of its pools and its database.
-    Sleeping disks are not woken. It also works without a quorum. Exit code: 0 without problems, 1 with warnings or if
-    something is unknown, 2 with failures."""
+    Sleeping disks are not woken. The check works even without a quorum. Exit code: 0 without problems, 1 with warnings
+    or if something is unknown, 2 with failures.
+    """
 
     node: Annotated[str, field("Only this node or witness.", max_length=63)] = ""
     max_age_s: Annotated[

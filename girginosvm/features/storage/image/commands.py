@@ -38,7 +38,9 @@ from girginosvm.state.versions import since
 class PullImage(Command, frozen=True, kw_only=True):
     """The image is looked up in the mirror's signed catalogue and downloaded by the node that gets this request. Other
     nodes copy it when they need it. Without a mirror, administrators get the distribution's own cloud image; see `image
-    list --distributions`. A later pull then adds the newer image under the name, and the old one stays for its VMs."""
+    list --distributions`. If you pull such an image again, the newer version gets the name, and the old version is kept
+    for the VMs that use it.
+    """
 
     name: Annotated[ImageName, field("Name of the image in the mirror's catalogue, or in the built-in list.")]
     source: Annotated[
@@ -212,7 +214,7 @@ class UploadImage(StreamingRequest, frozen=True, kw_only=True):
     name: Annotated[ImageName, field("Name of the image.")]
     firmware: Annotated[
         Literal["auto", "bios", "uefi"],
-        field("Firmware that new VMs of this image get; auto: the one that its OVF or its partitions need."),
+        field("Firmware of new VMs from this image; auto: detect it from the OVF or the partitions."),
     ] = "auto"
     disk: Annotated[
         Annotated[int, msgspec.Meta(ge=0, le=255)] | None,

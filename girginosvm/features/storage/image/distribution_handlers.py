@@ -49,7 +49,9 @@ def _hint_for_unlisted(name: str) -> Message:
 def require_allowed(settings: Settings) -> None:
     """Raise Invalid ``mirror-missing`` if the settings keep this node from the servers of the distributions."""
     if not settings.distribution_images:
-        detail = phrase("this node has no mirror, and its setting distribution_images forbids other downloads")
+        detail = phrase(
+            "no image mirror is set on this node, and its setting distribution_images forbids other downloads"
+        )
         raise Invalid("mirror-missing", detail, hint=_other_ways())
 
 
@@ -57,12 +59,14 @@ async def resolve_distribution(context: NodeContext, name: str, actor: Actor) ->
     """Return the command that records the newest image of a distribution. No server is asked before all checks pass."""
     require_allowed(context.settings)
     if not await context.read(lambda reader: reader.has_table("image_detail")):
-        detail = phrase("this node has no mirror, and downloads from the distributions need feature level 4")
+        detail = phrase(
+            "no image mirror is set on this node, and downloads from the distributions need feature level 4"
+        )
         raise Invalid("mirror-missing", detail, hint=_other_ways())
     listed = DISTRIBUTIONS.get(name.lower())
     if listed is None:
         detail = phrase(
-            "this node has no mirror, and the built-in list has no image {name}; it has {names}",
+            "no image mirror is set on this node, and the built-in list has no image {name}; it has {names}",
             name=name,
             names=", ".join(DISTRIBUTIONS),
         )

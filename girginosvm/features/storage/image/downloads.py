@@ -31,7 +31,7 @@ class DownloadImage(AgentRequest, frozen=True, kw_only=True):
     ] = ""
     firmware: Annotated[
         Literal["auto", "bios", "uefi"],
-        field("Firmware that new VMs of this image get; auto: the one that its OVF or its partitions need."),
+        field("Firmware of new VMs from this image; auto: detect it from the OVF or the partitions."),
     ] = "auto"
     disk: Annotated[
         Annotated[int, msgspec.Meta(ge=0, le=255)] | None, field("Which disk of an OVA to take; 0 is the first.")

@@ -69,7 +69,7 @@ MANIFEST: Final = Feature(
             node=Delete(),
             image=Block(
                 phrase("these nodes have its file in their iso directory"),
-                hint=phrase("delete the file in /var/lib/girginosvm/iso; the image goes with it"),
+                hint=phrase("delete the file in /var/lib/girginosvm/iso; that also deletes the image"),
                 named_by="(SELECT name FROM node WHERE id = node)",
             ),
         ),
@@ -77,8 +77,8 @@ MANIFEST: Final = Feature(
             "image_copy",
             node=(
                 Block(
-                    phrase("other nodes are still copying these images, which only it has"),
-                    hint=phrase("try again when they have them; girginosvm image show IMAGE shows the copies"),
+                    phrase("it has the only copy of these images, and other nodes are still copying them"),
+                    hint=phrase("try again when the copies are complete; girginosvm image show IMAGE shows the copies"),
                     named_by="(SELECT name FROM image WHERE id = image)",
                     where=f"state = 'wanted' AND image IN (SELECT id FROM image WHERE source = '{service.UPLOADED}') "
                     "AND (SELECT group_concat(node) FROM image_copy c WHERE c.image = image_copy.image "

@@ -34,12 +34,16 @@ def image_name(file: str) -> str:
     levels=(3,),
 )
 class ReportIsoFile(Command, frozen=True, kw_only=True):
-    """With neither ``image`` nor ``problem``, the file is gone. After a problem it keeps the image that it had."""
+    """A report without ``image`` and ``problem`` means that the file was deleted. After a problem, the file keeps its
+    earlier image.
+    """
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     file: Annotated[str, field("Name of the file.", max_length=1024)]
-    stamp: Annotated[str, field("Changes with the file; empty if it is read again anyway.", max_length=100)] = ""
-    image: Annotated[ImageFile | None, field("The image that the node has made of it.")] = None
+    stamp: Annotated[
+        str, field("A value that changes when the file changes; empty: read the file again.", max_length=100)
+    ] = ""
+    image: Annotated[ImageFile | None, field("The image that the node has made from the file.")] = None
     problem: Annotated[str, field("Why it cannot be used.", max_length=1000)] = ""
     sequence: ReportNumber = 0
 

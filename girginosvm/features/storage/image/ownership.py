@@ -31,7 +31,11 @@ def require_usable_by(db: Database, image: str, customer: str) -> None:
             name=row.name,
             customer=owner.name if owner else row.customer,
         )
-        hint = phrase('if others may read all its data: girginosvm image set {name} --customer ""', name=row.name)
+        hint = phrase(
+            "if other customers may read all data in the image, end the reservation: "
+            'girginosvm image set {name} --customer ""',
+            name=row.name,
+        )
         raise Conflict("image-private", detail, hint=hint)
 
 
@@ -52,7 +56,7 @@ def require_usable_in(db: Database, image: str, project: str) -> None:
     examples=("girginosvm image set web-template --name web-2027", 'girginosvm image set web-template --customer ""'),
 )
 class ChangeImage(Command, frozen=True, kw_only=True):
-    """A reserved image can only be used in the projects of its customer, and only be offered to it."""
+    """A reserved image can only be used in the projects of its customer, and can only be offered to that customer."""
 
     image: Annotated[NameOrId, field("Image, by name or ID.", resource="image")]
     name: Annotated[ImageName | None, field("New name.")] = None
@@ -65,7 +69,7 @@ class ChangeImage(Command, frozen=True, kw_only=True):
     nic_model: Annotated[NicModel | None, field("Interface model of new VMs; e1000e needs no virtio driver.")] = None
     login: Annotated[
         _Login | None,
-        field('The user to whom cloud-init gives the SSH keys, for the ssh line of VMs; "": unknown.', since=2),
+        field('The user who gets the SSH keys from cloud-init; shown in the ssh command of VMs; "": unknown.', since=2),
     ] = None
 
     def validate(self) -> None:

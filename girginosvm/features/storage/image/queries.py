@@ -123,4 +123,4 @@ class ShowImage(Query, frozen=True, kw_only=True):
     response=MirrorImages,
 )
 class ListMirrorImages(AgentRequest, frozen=True, kw_only=True):
-    """The images that can be pulled without naming a source. None if the node's settings name no mirror."""
+    """These images can be pulled without naming a source. The list is empty if the node's settings name no mirror."""

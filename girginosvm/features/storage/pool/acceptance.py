@@ -71,9 +71,10 @@ class PreviewAcceptance(Query, frozen=True, kw_only=True):
     examples=("girginosvm storage pool accept fast --node node2",),
 )
 class AcceptPool(Command, frozen=True, kw_only=True):
-    """A node does not use a pool that is not mounted, or that has another file system or volume group than before. With
-    this command, what is there now becomes the pool. Disks that are not in it count as lost: waiting deletions end, and
-    their VMs do not start. Mount the new disk first."""
+    """A node does not use a pool that is not mounted, or whose file system or volume group has changed. This command
+    accepts the present file system or volume group as the pool. VM disks that are missing there are treated as lost:
+    their VMs do not start, and pending deletions of such disks end. Mount the new disk first.
+    """
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
     node: Annotated[NameOrId, field("Node on which the disk was replaced.", resource="node")]
@@ -113,7 +114,7 @@ def cancel_acceptance(tx: Tx, pool: str) -> None:
     levels=(3,),
 )
 class ReportAcceptance(Command, frozen=True, kw_only=True):
-    """A request is carried out once, also if that fails."""
+    """A request is carried out only once, even if it fails."""
 
     pool: Annotated[str, field("ID of the pool.", max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]

@@ -69,14 +69,15 @@ class AddPool(Command, frozen=True, kw_only=True):
     """`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a
     storage pool already. Mount a separate file system there first, if the pool is to have one.
 
-    `--disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use
-    is refused. `--dry-run` shows the disks.
+    `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in
+    use is refused. `--dry-run` shows the disks.
 
     `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin
     pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone.
 
-    `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tries it first, and two prove that only one
-    can write to a disk. If that fails, nothing is stored."""
+    `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify
+    that only one of them can write to a disk. If a test fails, the pool is not created.
+    """
 
     name: Annotated[Name, field("Name of the storage pool.")]
     path: Annotated[
@@ -110,7 +111,9 @@ class AddPool(Command, frozen=True, kw_only=True):
     ceph_user: Annotated[str, field("User of Ceph; empty: that of the keyring.", max_length=100, since=3)] = ""
     key: Annotated[str, field("Key or keyring of that user.", secret="seal", max_length=65536, since=3)] = ""
     nfs: Annotated[str, field("NFS export, as SERVER:/PATH.", max_length=250, since=3)] = ""
-    take_over: Annotated[bool, field("Accept the storage of a cluster that is gone; then claim it.", since=3)] = False
+    take_over: Annotated[
+        bool, field("Accept storage of a cluster that no longer exists. Claim the pool afterwards.", since=3)
+    ] = False
 
     @property
     def is_shared(self) -> bool:
@@ -267,7 +270,8 @@ def _describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:
 )
 class DeleteDisk(Command, frozen=True, kw_only=True):
     """The data cannot be restored. If the node that has the disk is unreachable, or its pool is not mounted, the disk
-    is deleted when that is back."""
+    is deleted as soon as the node or the pool is back.
+    """
 
     disk: Annotated[str, field("Retained disk, by ID or path.", resource="disk", max_length=400)]
 
@@ -309,7 +313,9 @@ class DeleteDisk(Command, frozen=True, kw_only=True):
     levels=(2,),
 )
 class ImportDisk(Command, frozen=True, kw_only=True):
-    """Its image is then kept, too. The pool is given by name, since its ID in the cluster is another one."""
+    """The image that the disk needs is then kept, too. The pool is given by name, since it has a different ID in the
+    cluster.
+    """
 
     node: Annotated[str, field("ID of the node.", max_length=64)]
     path: Annotated[str, field("Path of the file.", max_length=4096)]
@@ -397,7 +403,9 @@ class ReportPool(Command, frozen=True, kw_only=True):
     free_bytes: Annotated[int, field("Free space there, in bytes.", ge=0)]
     allocated_bytes: Annotated[int, field("Space that the booked disks in the pool occupy, in bytes.", ge=0)]
     problem: Annotated[str, field("Why the pool cannot be used; empty: it can.", max_length=500)] = ""
-    filesystem: Annotated[str, field("ID of that place. Pools with the same one share its space.", max_length=64)] = ""
+    filesystem: Annotated[
+        str, field("ID of that storage. Pools with the same ID share their space.", max_length=64)
+    ] = ""
     sequence: ReportNumber = 0
     problem_code: Annotated[str, field("Error code of the problem, if it has one.", max_length=64, since=2)] = ""
 

@@ -83,6 +83,6 @@ class ListVmDisks(AgentRequest, frozen=True, kw_only=True):
     response=NodeDiskUsage,
 )
 class ShowNodeDiskUsage(AgentRequest, frozen=True, kw_only=True):
-    """The volumes of a pool that does not answer are missing."""
+    """The answer leaves out the volumes of a pool that does not respond."""
 
     node: Annotated[NameOrId, field("Node, by name or ID.", resource="node")]

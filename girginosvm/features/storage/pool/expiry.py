@@ -104,7 +104,7 @@ def expired_disks(db: Database, node: str, now_ms: int) -> dict[str, str]:
 @action(
     "POST /v1/disks/expire",
     permission="disk.report",
-    summary="Begin to delete the retained disks of a node whose time is over",
+    summary="Begin to delete the expired retained disks of a node",
     audit="delete expired disks",
     response=dict[str, int],
     levels=(3,),

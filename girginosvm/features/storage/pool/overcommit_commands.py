@@ -32,9 +32,10 @@ class Overcommit(msgspec.Struct, frozen=True):
     examples=("girginosvm node set node1 --overcommit 150",),
 )
 class SetMemoryOvercommit(Command, frozen=True, kw_only=True):
-    """If the guests then use more than the host has, it swaps, or ends one of them. The memory that is reserved for the
-    host, and huge pages, are never multiplied. A lower value stops and moves no VM, but can leave no room for
-    failovers: see `ha status --reserves`."""
+    """If the guests then use more memory than the host has, the host swaps or kills a guest. The memory that is
+    reserved for the host, and huge pages, are never multiplied. A lower value stops and moves no VM, but can leave no
+    room for failovers: see `ha status --reserves`.
+    """
 
     node: Annotated[NameOrId, field("Node.", resource="node")]
     percent: Annotated[int, field("Share of its memory that VMs can get; 100: no overcommit.", ge=100, le=400)]
@@ -58,8 +59,9 @@ class SetMemoryOvercommit(Command, frozen=True, kw_only=True):
     examples=("girginosvm storage pool set default --overcommit 200",),
 )
 class SetPoolOvercommit(Command, frozen=True, kw_only=True):
-    """It applies on each node. A new disk must still fit into the space that is really free above the reserve. If the
-    pool fills up, the guests that write to it are paused. A lower value changes no disk."""
+    """The limit applies on each node. A new disk must still fit into the space that is really free above the reserve.
+    If the pool fills up, the guests that write to it are paused. A lower value changes no disk.
+    """
 
     pool: Annotated[NameOrId, field("Storage pool: a directory or a thin pool.", resource="pool")]
     percent: Annotated[int, field("Share of its space that disks can get; 100: no overcommit.", ge=100, le=1000)]

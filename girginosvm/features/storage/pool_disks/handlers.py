@@ -99,7 +99,9 @@ def _check_pool(reader: Reader, name: str, pool: str, nodes: Iterable[str]) -> s
     records.require_extensible(reader, row)
     sql = "SELECT 1 FROM pool_found WHERE pool = ? AND node = ? AND problem_code = 'pool-unavailable'"
     if lacking := [node_names(reader)[node] for node in nodes if reader.one(sql, (pool, node))]:
-        detail = phrase("node {node} lacks the disks that this pool had; accept their loss first", node=lacking[0])
+        detail = phrase(
+            "the former disks of this pool are missing on node {node}; accept their loss first", node=lacking[0]
+        )
         raise Conflict("pool-unavailable", detail, hint=accept_command(row.name, lacking[0]))
     return row.name
 

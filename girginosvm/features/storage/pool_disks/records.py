@@ -59,7 +59,7 @@ def require_new(db: Database, name: str) -> None:
 def require_extensible(db: Database, pool: Pool) -> None:
     """Raise a problem unless a pool can get further disks."""
     if pool.path != path_of(pool.name):
-        detail = phrase("storage pool {name} was not created on empty disks, so it cannot get any", name=pool.name)
+        detail = phrase("cannot add disks to storage pool {name}: it was not created on empty disks", name=pool.name)
         raise Invalid("pool-location", detail)
     require_idle(db, pool.name)
 

@@ -19,8 +19,9 @@ from girginosvm.features.storage.pool_disks.responses import NodeDisks, PoolDisk
     examples=("girginosvm node list --disks", "girginosvm node list --disks node2"),
 )
 class ListNodeDisks(AgentRequest, frozen=True, kw_only=True):
-    """`storage pool create --empty-disk` takes the empty ones. For each other disk or RAID array, the list says why it
-    cannot be used. The nodes read their disks now, which wakes those that sleep."""
+    """Empty disks can be given to `storage pool create --empty-disk`. For each other disk or RAID array, the list says
+    why it cannot be used. The nodes read their disks now, which wakes disks in standby.
+    """
 
     node: Annotated[str, field("Only this node.", resource="node", max_length=63)] = ""
 
@@ -54,14 +55,16 @@ class PreviewPoolDisks(AgentRequest, frozen=True, kw_only=True):
     "POST /v1/pools/{pool}/disks",
     cli="storage pool extend",
     permission="pool.create",
-    summary="Give further empty disks to a storage pool",
+    summary="Add empty disks to a storage pool",
     response=dict[str, str],
     status=202,
     examples=("girginosvm storage pool extend vms --empty-disk node4:sdb",),
 )
 class ExtendPool(AgentRequest, frozen=True, kw_only=True):
-    """For a pool that was created with `--disk`. A node that has the pool enlarges it while its VMs run; another node
-    creates it. A disk cannot be taken out again. Disks that the pool has already stay as they are."""
+    """This works for a pool that was created with `--empty-disk`. A node that already has the pool enlarges it while
+    its VMs run; any other node creates the pool. A disk cannot be removed from the pool again. The pool's present disks
+    are not changed.
+    """
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
     disks: Annotated[DiskChoices, field("", flag="empty-disk", former_flag="disk", min_length=1)]
@@ -91,7 +94,9 @@ class PreviewDiskRelease(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm storage pool release vms",),
 )
 class ReleasePoolDisks(AgentRequest, frozen=True, kw_only=True):
-    """For a pool that was created with `--disk`. Each node that answers deletes the pool's volume group. That is
-    refused while it has a logical volume besides the thin pool. The data is not securely erased."""
+    """This works for a pool that was created with `--empty-disk`. Each reachable node deletes the pool's volume group.
+    A node refuses that while the volume group has a logical volume besides the thin pool. The data is not securely
+    erased.
+    """
 
     name: Annotated[Name, field("Name of the removed pool.")]

@@ -112,7 +112,7 @@ def _await_nodes(tx: Tx, pool: str) -> dict[str, str]:
     levels=(4,),
 )
 class StoreSharedPool(Command, frozen=True, kw_only=True):
-    """It follows the trial of `storage pool create`. A node that joins brings its pools with it, as unclaimed ones."""
+    """Sent after `storage pool create` has tested the storage. The pools of a joining node are stored as unclaimed."""
 
     name: Annotated[Name, field("Name of the storage pool.")]
     settings: Annotated[Settings, field("Where the storage is.")]
@@ -143,7 +143,7 @@ class StoreSharedPool(Command, frozen=True, kw_only=True):
     levels=(4,),
 )
 class StorePoolSettings(Command, frozen=True, kw_only=True):
-    """It follows the trial of `storage pool set`."""
+    """Sent after `storage pool set` has tested the new settings."""
 
     pool: PoolId
     revision: Revision
@@ -171,7 +171,7 @@ class StorePoolSettings(Command, frozen=True, kw_only=True):
     levels=(4,),
 )
 class StoreFenceProof(Command, frozen=True, kw_only=True):
-    """It follows the trial of `storage pool check`."""
+    """Sent after `storage pool check` has tested the fence."""
 
     pool: PoolId
     revision: Revision
@@ -196,7 +196,7 @@ class StoreFenceProof(Command, frozen=True, kw_only=True):
     levels=(4,),
 )
 class StorePoolClaim(Command, frozen=True, kw_only=True):
-    """It follows the trial of `storage pool claim`. The nodes then replace the marker in the pool."""
+    """Sent after `storage pool claim` has tested the pool. The nodes then replace the marker in the pool."""
 
     pool: PoolId
     revision: Revision
@@ -226,7 +226,7 @@ class StorePoolClaim(Command, frozen=True, kw_only=True):
     levels=(4,),
 )
 class StoreOrphan(Command, frozen=True, kw_only=True):
-    """It follows `storage disk retain`, which has found that no client has the disk open."""
+    """Sent after `storage disk retain` has found that no client has the disk open."""
 
     pool: PoolId
     revision: Revision

@@ -61,7 +61,7 @@ def parse_monitors(text: str) -> tuple[str, ...]:
         detail = phrase("this text has no `mon_host`, `mon addr` or `monhost`; `ceph mon dump` lists the monitors")
         raise invalid("ceph_monitors", detail)
     if len(lists) > 1:
-        raise invalid("ceph_monitors", phrase("this text has several lines `monhost` that differ; give one of them"))
+        raise invalid("ceph_monitors", phrase("this text has several different `monhost` lines; give one of them"))
     monitors = tuple(dict.fromkeys(map(_monitor, lists[0])))
     if not 0 < len(monitors) <= _MAX_MONITORS:
         detail = phrase("name 1 to {count} monitors of Ceph, as `mon_host` in ceph.conf does", count=_MAX_MONITORS)
@@ -74,7 +74,7 @@ def parse_pool(text: str) -> str:
     if "/" in text:
         raise invalid("ceph_pool", phrase("libvirt cannot use namespaces of RBD; give this cluster a pool of its own"))
     if not _CEPH_NAME.fullmatch(text.strip()):
-        raise invalid("ceph_pool", phrase("name the pool of Ceph, with letters, digits and . _ + -"))
+        raise invalid("ceph_pool", phrase("enter the name of the Ceph pool, with letters, digits and . _ + -"))
     return text.strip()
 
 
@@ -82,7 +82,7 @@ def parse_user(text: str) -> str:
     """Return the name of a user of Ceph, without ``client.``."""
     user = text.strip().removeprefix("client.")
     if not _CEPH_NAME.fullmatch(user):
-        raise invalid("ceph_user", phrase("name the user of Ceph, with letters, digits and . _ + -"))
+        raise invalid("ceph_user", phrase("enter the name of the Ceph user, with letters, digits and . _ + -"))
     return user
 
 
@@ -109,15 +109,15 @@ def _only_user(keys: dict[str, str]) -> str:
         raise invalid("ceph_user", detail)
     if "" in keys:
         _parse_key(keys[""], "USER")
-        raise invalid("ceph_user", phrase("name the user of Ceph to which this key belongs"))
+        raise invalid("ceph_user", phrase("enter the name of the Ceph user to which this key belongs"))
     return next(iter(keys))
 
 
 def _parse_key(text: str, user: str) -> str:
     if not _is_key(key := text.strip("\"'")):
         detail = phrase(
-            "expected the whole key of Ceph, or a keyring, as from `ceph auth get client.{user}`; a Ceph without cephx "
-            "needs a user and its key, too",
+            "expected a complete Ceph key, or a keyring from `ceph auth get client.{user}`; a user and a key are "
+            "needed even if Ceph does not use cephx",
             user=user,
         )
         raise invalid("key", detail)

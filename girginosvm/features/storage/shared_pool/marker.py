@@ -20,7 +20,8 @@ def require_marker(found: str, expected: str, name: str) -> None:
     """Raise HostError unless a storage has the marker of the pool ``name``."""
     if not found:
         detail = phrase(
-            "the storage lacks the marker of this cluster, so it may be another one; if it is the right one: "
+            "the storage lacks the marker of this cluster, so it may be the wrong storage; if it is the right "
+            "one, run: "
             "girginosvm storage pool claim {name}",
             name=name,
         )

@@ -87,11 +87,11 @@ def _reason(reader: Reader, pool: SharedPool, node: str, name: str) -> _Reason |
         return "ceph-quorum", phrase("the monitors of Ceph would have no quorum without {node}", node=name)
     if lost := reader.value(_JUST_LOST, (pool.id, node, reader.log_time_ms - _NOTICE_MS)):
         text = phrase(
-            "{runs}, and may not have noticed yet that {other} is away", runs=runs, other=node_name(reader, lost)
+            "{runs}, and may not have noticed yet that {other} is unreachable", runs=runs, other=node_name(reader, lost)
         )
         return "ceph-unknown", text
     if stored is None:
-        return "ceph-unknown", phrase("{runs}, and has not told its health since the last return of a host", runs=runs)
+        return "ceph-unknown", phrase("{runs}, and has not reported its health since a host last came back", runs=runs)
     return None
 
 

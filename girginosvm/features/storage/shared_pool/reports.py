@@ -62,20 +62,21 @@ def is_operation_over(db: Database, pool: SharedPool) -> bool:
     levels=(4, 5),
 )
 class ReportSharedPool(Command, frozen=True, kw_only=True):
-    """A node without a problem has found or written the marker of this cluster. One that finds another marker ends
-    the claim for all nodes."""
+    """A report without a problem means that the node has found or written the marker of this cluster. If a node finds
+    the marker of another cluster, the claim ends for all nodes.
+    """
 
     pool: PoolId
     node: _Node
     revision: Revision
     problem_code: Annotated[str, field("Error code; empty: the node reaches the pool.", max_length=64)] = ""
-    problem: Annotated[str, field("Why it does not.", max_length=1000)] = ""
+    problem: Annotated[str, field("Why the node does not reach the pool.", max_length=1000)] = ""
     figures: Annotated[PoolFigures | None, field("Space and health, if the node has measured them.")] = None
     sequence: ReportNumber = 0
     has_old_qemu: Annotated[bool, field("On NFS: its QEMU cannot lock the disks of a paused guest.", since=2)] = False
-    ceph: Annotated[redundancy.RedundancyReport | None, field("The redundancy of Ceph, if that is news.", since=2)] = (
-        None
-    )
+    ceph: Annotated[
+        redundancy.RedundancyReport | None, field("The redundancy of Ceph, if there is new information.", since=2)
+    ] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -137,7 +138,7 @@ def _finish_operation(tx: Tx, pool: SharedPool) -> None:
     levels=(4, 5),
 )
 class ReportPoolSurvey(Command, frozen=True, kw_only=True):
-    """Replaces the last survey. Nothing is deleted or fenced because of it."""
+    """Replaces the last report. The report causes no deletion and no fence."""
 
     pool: PoolId
     node: _Node

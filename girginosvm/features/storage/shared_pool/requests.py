@@ -19,14 +19,15 @@ _Pool = Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool
     "POST /v1/pools/{pool}/check",
     cli="storage pool check",
     permission="pool.create",
-    summary="Try a storage pool on Ceph or NFS from every node, and prove its fence",
+    summary="Test a storage pool on Ceph or NFS from every node, including its fence",
     response=CheckedPool,
     examples=("girginosvm storage pool check ceph",),
 )
 class CheckPool(AgentRequest, frozen=True, kw_only=True):
-    """Two nodes open a scratch disk, and the storage must let only one of them write. No VM is disturbed. The VMs of a
-    pool whose fence fails have no failover until it passes again. The answer also lists the guests that still use a
-    former user of Ceph."""
+    """Two nodes open a scratch disk, and the storage must let only one of them write. No VM is disturbed. If the fence
+    fails this test, the pool's VMs have no failover until the test passes. The answer also lists the guests that still
+    use a former user of Ceph.
+    """
 
     pool: _Pool
 
@@ -40,9 +41,10 @@ class CheckPool(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm storage pool set ceph --ceph-user gvm2 --key-file gvm2.keyring",),
 )
 class SetPool(AgentRequest, frozen=True, kw_only=True):
-    """The new settings are tried from every node first; if they fail, the pool keeps its old ones. A running guest uses
-    the old user and key until it is started again or migrates, so keep them valid until then. `storage pool check`
-    lists the guests that have the old user."""
+    """The new settings are tested from every node first; if the test fails, the pool keeps its old settings. A running
+    guest uses the old user and key until it is started again or migrates, so keep them valid until then. `storage pool
+    check` lists the guests that have the old user.
+    """
 
     pool: _Pool
     ceph_monitors: Annotated[str, field("Monitors of Ceph: a list, or the file ceph.conf.", max_length=65536)] = ""
@@ -62,9 +64,10 @@ class SetPool(AgentRequest, frozen=True, kw_only=True):
 )
 class ClaimPool(AgentRequest, frozen=True, kw_only=True):
     """After a restore of the center or `cluster recover`, nothing starts, is fenced or is deleted in a shared pool
-    until it is claimed. First let each former host join, or switch it off. The claim is refused while a client that
-    the cluster does not know has a disk open. On Ceph it fences unknown clients of which only a lock is left. It
-    cannot see an idle guest on a host that is cut off from the storage."""
+    until it is claimed. First let each former host join, or switch it off. The claim is refused while a client that the
+    cluster does not know has a disk open. On Ceph, the claim fences unknown clients that have only left a lock behind.
+    The command cannot detect an idle guest on a host that is cut off from the storage.
+    """
 
     pool: _Pool
 
@@ -80,7 +83,7 @@ class ClaimPool(AgentRequest, frozen=True, kw_only=True):
 )
 class RetainOrphan(AgentRequest, frozen=True, kw_only=True):
     """An orphan is a disk of girginosvm that belongs to no VM; `storage pool show` lists them. Afterwards, attach it
-    to a VM, or delete it with `storage disk delete`. It is refused while a client has the disk open."""
+    to a VM, or delete it with `storage disk delete`. The command is refused while a client has the disk open."""
 
     path: Annotated[str, field("Path of the disk.", min_length=1, max_length=400)]
 
@@ -106,6 +109,6 @@ class PoolTrialAnswer(msgspec.Struct, frozen=True, kw_only=True):
     response=PoolTrialAnswer,
 )
 class TryPool(AgentRequest, frozen=True, kw_only=True):
-    """Nodes ask each other for it, and refuse it to users."""
+    """Only nodes may send this request; users are refused."""
 
     step: Annotated[str, field("The step, encrypted with the cluster key.", max_length=7000)]

@@ -34,7 +34,7 @@ class ReportUnusedDisks(Command, frozen=True, kw_only=True):
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     revision: Annotated[int, field("Revision of the pool before the node has listed its disks.", ge=0)]
     found: Annotated[tuple[OrphanDisk, ...], field("Disks that are new, or larger.", max_length=MAX_CHANGES)] = ()
-    gone: Annotated[tuple[str, ...], field("Paths of those that are used or deleted.", max_length=MAX_CHANGES)] = ()
+    gone: Annotated[tuple[str, ...], field("Paths of disks that are now used or deleted.", max_length=MAX_CHANGES)] = ()
     is_complete: Annotated[bool, field("No further change follows.")] = True
 
     def apply(self, tx: Tx) -> dict[str, bool]:

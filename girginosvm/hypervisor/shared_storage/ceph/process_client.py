@@ -56,7 +56,7 @@ class PoolProcess:
     def kill(self, reason: HostError | None = None) -> None:
         """End the process and all its work."""
         self._end = (
-            self._end or reason or HostError("pool-unavailable", phrase("the process for Ceph has ended; try again"))
+            self._end or reason or HostError("pool-unavailable", phrase("the Ceph client process has ended; try again"))
         )
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
@@ -104,7 +104,7 @@ class PoolProcess:
             while not self.has_ended and process.stdout and (line := await process.stdout.readline()).endswith(b"\n"):
                 self._receive(msgspec.json.decode(line, type=Answer))
         except OSError as error:
-            detail = phrase("cannot start the process for Ceph: {reason}", reason=error.strerror)
+            detail = phrase("cannot start the Ceph client process: {reason}", reason=error.strerror)
             self.kill(HostError("pool-unavailable", detail))
         finally:
             watchdog.cancel()

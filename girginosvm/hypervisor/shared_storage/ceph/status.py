@@ -66,7 +66,7 @@ def capacity(ceph: Session, path: str) -> PoolFacts:
     data_pool.require_usable(name, pools)
     figures = next((pool["stats"] for pool in ceph.command("df")["pools"] if pool["name"] == name), None)
     if figures is None:
-        detail = phrase("Ceph tells no capacity of the pool {pool}; check that a manager of Ceph runs", pool=name)
+        detail = phrase("Ceph reports no capacity for the pool {pool}; check that a Ceph manager is running", pool=name)
         raise HostError("pool-unreadable", detail)
     used_bytes = figures["stored"]
     total_bytes = min(filter(None, (used_bytes + figures["max_avail"], pools[name]["quota_max_bytes"])), default=0)

@@ -122,7 +122,7 @@ def require_safe(source: str, options: Set[str]) -> None:
         raise HostError("pool-unsuitable", detail)
     if _read(_RECOVERS_LOCKS) == "Y":
         detail = phrase(
-            "this host takes lost NFS locks back, so a guest could write after its failover; turn recover_lost_locks "
+            "this host reclaims lost NFS locks, so a guest could write after its failover; turn recover_lost_locks "
             "of the kernel module nfs off"
         )
         raise HostError("pool-unsuitable", detail)

@@ -61,7 +61,8 @@ class MountWatch:
             if probe.done() and not probe.cancelled():
                 return probe.result()
         detail = phrase(
-            "{export} does not answer; check its server, which also takes no new files for about 90 s after a restart",
+            "{export} does not answer; check the NFS server. After a restart, a server accepts no new files for "
+            "about 90 s",
             export=self.source,
         )
         raise HostError("pool-unavailable", detail)

@@ -50,7 +50,7 @@ def image_size(internet: Internet, url: str) -> int:
     response, answer = _follow(internet, url, {})
     with response:
         if not answer.length:
-            raise download_failed(url, phrase("the server does not tell the size of the file"))
+            raise download_failed(url, phrase("the server does not report the size of the file"))
         return answer.length
 
 

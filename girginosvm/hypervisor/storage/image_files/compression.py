@@ -37,7 +37,7 @@ def decompress(file: IO[bytes], kind: str) -> Iterator[bytes]:
         raise _damaged(str(error)) from error
     trailer = data + file.read(_MAX_TRAILER_BYTES + 1)
     if len(trailer) > _MAX_TRAILER_BYTES or _resembles(trailer, signature):
-        raise _damaged(f"what follows the end of its {kind} data cannot be read")
+        raise _damaged(f"it has unreadable bytes after the end of its {kind} data")
 
 
 def _damaged(reason: str) -> Exception:

@@ -58,7 +58,8 @@ _REASONS: Final = {
         for name in ("qed", "parallels")
     },
     **dict.fromkeys(
-        (*COMPRESSIONS, "tar"), "the file is packed several times; unpack it, and upload the disk that is in it"
+        (*COMPRESSIONS, "tar"),
+        "the file is compressed or archived more than once; unpack it, and upload the disk that is in it",
     ),
     "vmdk-descriptor": f"the file is not an image, only the descriptor of a VMDK in several files; {SPLIT_VMDK}",
     "vmdk-delta": HAS_PARENT,

@@ -134,6 +134,8 @@ def _disk(file: IO[bytes], kind: str, question: Question) -> Answer:
 
 def _raw_disk(file: IO[bytes], size_bytes: int) -> Answer:
     if not size_bytes or size_bytes % _SECTOR:
-        raise unsafe_image_error(f"the file is incomplete, or no disk: its {size_bytes:,} bytes are not whole sectors")
+        raise unsafe_image_error(
+            f"the file is incomplete or is not a disk: its {size_bytes:,} bytes are not whole sectors"
+        )
     firmware = boot_records.needed_firmware(partial(disk_headers.read_at, file))
     return Answer(kind="raw", disk_bytes=size_bytes, needs_uefi=firmware == "uefi")

@@ -39,7 +39,9 @@ def _normalize(rule: Json) -> Json:
             fields[key] = normalize(re.sub(r"\s*[-\u2013]\s*", "-", fields[key]).split())
     fields = _DEFAULTS | fields
     if ("source" if fields["direction"] == "out" else "destination") in fields:
-        raise ValueError("one side is the VM itself: use source with the direction in, and destination with out")
+        raise ValueError(
+            "a rule names only the remote side: use source for the direction in, and destination for the direction out"
+        )
     return fields | {"comment": str(rule.get("comment") or "")}
 
 

@@ -21,7 +21,7 @@ def test_removal_of_a_disk_mentions_snapshots_if_there_are_any(
 ) -> None:
     agent.on("GET", "/v1/vms/web01", (200, {**VM, "snapshots": snapshots}))
     result = run_cli(f"vm disk rm web01 --number 1 {flag}", terminal=True)
-    assert ("part of each snapshot goes with it" in result.stderr) == bool(snapshots)
+    assert ("data in all snapshots is deleted too" in result.stderr) == bool(snapshots)
 
 
 def test_conversion_lists_its_changes_first(agent: Any, run_cli: Any, flag: str) -> None:

@@ -31,7 +31,7 @@ def test_time_that_is_switched_off_is_not_shown_as_zero() -> None:
 @pytest.mark.parametrize(("dead_after_ms", "is_advised"), [(800, True), (3000, True), (5000, False), (8000, False)])
 def test_arm_advises_a_longer_time_only_if_it_is_longer(dead_after_ms: int, is_advised: bool) -> None:
     notes = " ".join(result_notes("ha arm", ARMED | {"dead_after_ms": dead_after_ms}))
-    assert "has its VMs restarted" in notes
+    assert "its VMs are restarted" in notes
     assert ("--dead-after 5s" in notes) == is_advised
 
 

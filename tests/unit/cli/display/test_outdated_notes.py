@@ -39,4 +39,7 @@ def test_figures_of_an_unreachable_node_are_called_its_last_report(agent: Any, r
     unreachable = (200, {"items": []}), (200, {"items": [{"name": "h2"}]})
     agent.on("GET", "/v1/nodes?filter=state%3Dsilent&fields=name&limit=10", *unreachable)
     assert run_cli("storage pool list").stderr == ""
-    assert "Unreachable: h2. What is shown of such a node is its last report." in run_cli("storage pool list").stderr
+    assert (
+        "Unreachable: h2. For an unreachable node, its last known state is shown."
+        in run_cli("storage pool list").stderr
+    )

@@ -44,7 +44,7 @@ def test_gpu_goes_to_a_vm_with_its_sound_and_without_its_bridge(tmp_path):
     assert (gpu.reason, gpu.companions, str(sound.reason)) == (
         None,
         (SECOND,),
-        f"it goes to a VM together with {FIRST}",
+        f"it is passed to a VM together with {FIRST}",
     )
 
 
@@ -123,7 +123,10 @@ def test_all_functions_of_a_gpu_with_usb_c_go_to_a_vm_with_it(tmp_path, driver, 
     add(tmp_path, FIRST, "0300", driver="vfio-pci")
     for number, pci_class in enumerate(("0403", "0c03", "0c80"), 1):
         add(tmp_path, f"{FIRST[:-1]}{number}", pci_class, driver=driver)
-    assert list(reasons(tmp_path, detaches=detaches).values()) == ["", *[f"it goes to a VM together with {FIRST}"] * 3]
+    assert list(reasons(tmp_path, detaches=detaches).values()) == [
+        "",
+        *[f"it is passed to a VM together with {FIRST}"] * 3,
+    ]
 
 
 def test_disk_behind_a_bridge_of_the_group_does_not_count_in_another_group(tmp_path):

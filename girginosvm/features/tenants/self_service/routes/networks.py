@@ -73,7 +73,9 @@ class CreateOwnVpc(TenantCommand, frozen=True, kw_only=True):
 
     name: Annotated[Name, field("Name of the VPC, of at most 54 characters.")]
     cidr: Annotated[str, field("Private IPv4 network, such as 10.0.0.0/24.", max_length=31)]
-    isolated: Annotated[bool, field("No gateway. Otherwise the first address leads outside, with NAT.")] = False
+    isolated: Annotated[
+        bool, field("Create the VPC without a gateway. Otherwise its first address is a gateway with NAT.")
+    ] = False
     project: OwnProject = ""
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:

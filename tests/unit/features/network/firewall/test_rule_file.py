@@ -64,7 +64,7 @@ def test_spellings_give_the_same_rule(text):
         ("[{protocol: udp, ports: 90-80}]", "is not a port"),
         ("[{source: 192.0.2.7/24}]", "write 192.0.2.7 or 192.0.2.0/24"),
         ("[{source: 'fe80::1%x;accept'}]", "is not an IP address"),
-        ("[{direction: out, source: 192.0.2.7}]", "one side is the VM itself"),
+        ("[{direction: out, source: 192.0.2.7}]", "a rule names only the remote side"),
         ("[&a {}, *a]", "aliases"),
         pytest.param("[" * 9 + "]" * 9, "8 levels", id="deep"),
         pytest.param("- {}\n" * 501, "the limit is 500", id="long"),

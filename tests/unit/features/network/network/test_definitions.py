@@ -42,7 +42,7 @@ def test_file_is_taken_completely_or_not_at_all(engine):
 @pytest.mark.parametrize(
     ("fields", "reason"),
     [
-        ({"cidr": "203.0.113.7/32", "gateway": "203.0.113.1"}, "single addresses need none"),
+        ({"cidr": "203.0.113.7/32", "gateway": "203.0.113.1"}, "do not need a gateway"),
         ({"cidr": "203.0.113.8/29", "gateway": "203.0.113.1", "kind": "routed"}, "guests would have no route"),
         ({"cidr": "203.0.113.8/29", "kind": "routed", "vlan": 7}, "has none"),
         ({"cidr": "2001:db8::/64"}, "use --cidr6"),

@@ -151,7 +151,7 @@ def test_cluster_that_was_never_armed_gets_the_default_with_the_upgrade(old_clus
 def test_arm_says_what_a_gap_costs(cluster):
     notes = " ".join(result_notes("ha arm", cluster.run(ArmHa())))
     assert "network 6 s after the failure" in notes
-    assert "cut off for 0.8 s has its VMs restarted" in notes
+    assert "cut off for 0.8 s, its VMs are restarted" in notes
 
 
 def test_status_names_the_gap_that_delays_a_failover(cluster):

@@ -67,7 +67,7 @@ def test_what_is_no_monitor_is_refused(text):
         ("rbd: vms\n\tpool vms", "has no `mon_host`"),
         (KEYRING, "has no `mon_host`"),
         (KEY, "has no `mon_host`"),
-        ("rbd: x\n\tmonhost a\nrbd: y\n\tmonhost b", "several lines"),
+        ("rbd: x\n\tmonhost a\nrbd: y\n\tmonhost b", "several different"),
         ("mon_host = a'/><x", "is not a monitor"),
     ],
 )
@@ -111,12 +111,12 @@ def test_key_is_taken_from_a_line_or_a_keyring(user, text):
     [
         ("", KEY, "name the user"),
         ("", KEYRING, "name one of them: client.admin, client.gvm"),
-        ("", "", "whole key"),
-        ("", "gvm.keyring", "whole key"),
+        ("", "", "complete Ceph key"),
+        ("", "gvm.keyring", "complete Ceph key"),
         ("x", KEYRING, "only of client.admin, client.gvm"),
-        ("gvm", KEY[:-4], "whole key"),
-        ("gvm", "", "whole key"),
-        ("gvm", "şifre", "whole key"),
+        ("gvm", KEY[:-4], "complete Ceph key"),
+        ("gvm", "", "complete Ceph key"),
+        ("gvm", "şifre", "complete Ceph key"),
     ],
 )
 def test_unusable_key_gives_the_cause_and_is_not_repeated(user, text, cause):

@@ -57,7 +57,7 @@ const ADMIN_ACTIONS = [
   "alert.configure",
   "checklist.change",
   "safeguard.change",
-  "vm-defaults.change",
+  "defaults.change",
   "channel.read",
   "channel.change",
   "channel.test",

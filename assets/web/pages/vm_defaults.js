@@ -96,7 +96,7 @@ function defaultsSection(path, permission, change) {
 }
 
 /** The section with the cluster's defaults: {element, end()}. */
-export const clusterDefaults = () => defaultsSection(`${PATH}?project=`, "vm-defaults.change", changeClusterDefaults);
+export const clusterDefaults = () => defaultsSection(`${PATH}?project=`, "defaults.change", changeClusterDefaults);
 
 /** The section with what the new VMs of a project get: {element, end()}. */
 export const projectDefaults = (project) =>
@@ -106,5 +106,5 @@ export const projectDefaults = (project) =>
 export const makeDefaultButton = ({ name, shared }) =>
   writeButton(
     smallButton(t("vm-defaults.use-pool"), () => changeClusterDefaults({ pool: name, ...(shared && { protection: "on" }) })),
-    "vm-defaults.change",
+    "defaults.change",
   );

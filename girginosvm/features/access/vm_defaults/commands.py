@@ -18,7 +18,7 @@ from girginosvm.state.tx import Tx
 @action(
     "POST /v1/vm-defaults",
     cli="vm defaults set",
-    permission="vm-defaults.change",
+    permission="defaults.change",
     summary="Set the pool, network, firewall and protection of new VMs",
     audit="change the defaults for new VMs",
     response=VmDefaults,

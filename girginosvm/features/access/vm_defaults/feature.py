@@ -21,7 +21,7 @@ MANIFEST: Final = Feature(
     name="vm_defaults",
     actions=(commands.SetVmDefaults,),
     schema=(SchemaChange(1, _TABLE, level=5),),
-    admin_permissions=("vm-defaults.change",),
+    admin_permissions=("defaults.change",),
     holdings=(
         Holding(
             "vm_default",

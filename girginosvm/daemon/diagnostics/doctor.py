@@ -22,15 +22,15 @@ from girginosvm.daemon.cluster.quorum import build_quorum, collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
-from girginosvm.daemon.diagnostics.database_facts import (
-    DatabaseFacts,
-    read_tables,
-    separated_on_host,
-    stored_facts,
-    with_host_network,
-)
 from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
 from girginosvm.daemon.diagnostics.guest_storage_facts import guest_storage_facts
+from girginosvm.daemon.diagnostics.host_facts import (
+    Expected,
+    compare_with_host,
+    oversized_user_data,
+    separated_on_host,
+    with_host_network,
+)
 from girginosvm.daemon.diagnostics.incident import Incidents
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
@@ -145,7 +145,19 @@ class Doctor:
 
     async def run_routine_checks(self) -> list[Check]:
         """Run what can find a failure, cheaply enough for every minute in a large cluster. Warnings are incomplete."""
-        return checks.run_checks(await self._collect_facts(is_routine=True))
+        return await self._judge(await self._collect_facts(is_routine=True), is_routine=True)
+
+    async def _judge(self, found: Facts, *, is_routine: bool = False) -> list[Check]:
+        """Run the checks in one read of the database, or without the database if it cannot be read."""
+
+        def fetch(reader: Reader) -> list[Check]:
+            now_ms = self._context.log_clock.now_ms(reader.log_time_ms)
+            return checks.run_checks(facts.Situation(reader, self._context.node, now_ms, found, is_routine))
+
+        try:
+            return await self._context.read(fetch)
+        except Problem:
+            return checks.run_checks(found)
 
     def _on_diagnosis_done(self, task: asyncio.Task[Diagnosis]) -> None:
         self._diagnosis = None
@@ -154,7 +166,7 @@ class Doctor:
 
     async def _diagnose(self) -> Diagnosis:
         found = await self._collect_facts()
-        results = checks.run_checks(found)
+        results = await self._judge(found)
         addresses = await self._membership.addresses()
         return Diagnosis(
             verdict=checks.worst_state(results),
@@ -178,10 +190,10 @@ class Doctor:
         status = snapshot.status
         peers = [row for row in snapshot.view.rows if not is_routine or row.id == snapshot.view.leader]
         apis = {row.name: row.api for row in peers if row.id != self._context.node and row.api}
-        quorum, database, tables, hypervisor, clock_offsets, orphan_domains = await asyncio.gather(
+        quorum, database, (on_host, expected), hypervisor, clock_offsets, orphan_domains = await asyncio.gather(
             self._collect_quorum(snapshot, probes_members=not is_routine),
             self._check_database_if_due() if is_routine else self._check_database(),
-            read_tables(self._context, is_routine=is_routine),
+            compare_with_host(self._context),
             self._probe_hypervisor(),
             self._measure_clock_offsets(apis),
             self._find_orphan_domains(),
@@ -190,7 +202,7 @@ class Doctor:
         removed_notice, split_notice = self._membership.notices
         host = None if quorum.quorum or is_routine else await self._own_host.view()
         found = msgspec.structs.replace(
-            stored_facts(tables),
+            on_host,
             quorum=quorum,
             host=host,
             removed_notice=removed_notice,
@@ -200,7 +212,7 @@ class Doctor:
             database=database,
             clock_offsets=clock_offsets,
             hypervisor=hypervisor,
-            wrong_labels=await asyncio.to_thread(self._find_wrong_labels, tables.pool_directories),
+            wrong_labels=await asyncio.to_thread(self._find_wrong_labels, expected.pool_directories),
             file_check=file_check_facts(self._config, now_ms),
             orphan_domains=orphan_domains,
             log_ahead_ms=status.last_entry_timestamp_ms - now_ms if status else 0,
@@ -208,23 +220,24 @@ class Doctor:
             physical_disks=physical_disk_facts(self._context),
             certificates=certificate_facts(self._config.path("pki"), now_ms),
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
-            ports=self._check_ports(status, tables.center_bind, tables.portal_bind),
-            replication=await self._check_replication(tables.replication, host, is_routine=is_routine),
+            ports=self._check_ports(status, expected.center_bind, expected.portal_bind),
+            replication=await self._check_replication(host, is_routine=is_routine) if expected.has_copies else None,
             kernel_tables=kernel_table_facts(self._config),
-            unreachable_nodes=list_unreachable_nodes(tables.unreachable_nodes, snapshot.view),
+            isolation=isolation_facts(snapshot.view),
             reconciler_errors=tuple(self._reconciler_errors()),
             changed_settings=changed,
             settings_problem=refused,
         )
-        return found if is_routine else await self._with_slow_facts(found, tables)
+        return found if is_routine else await self._with_slow_facts(found, expected)
 
-    async def _with_slow_facts(self, found: Facts, tables: DatabaseFacts) -> Facts:
+    async def _with_slow_facts(self, found: Facts, expected: Expected) -> Facts:
         """Add what a routine check leaves out."""
         return msgspec.structs.replace(
             await with_host_network(found, self._context),
+            oversized_user_data=await oversized_user_data(self._context),
             shutdown_units=await shutdown_facts(self._config),
             center_backup=await center_backup_facts(self._context),
-            guest_storage=await guest_storage_facts(self._context, tables.pool_directories),
+            guest_storage=await guest_storage_facts(self._context, expected.pool_directories),
             encryption=await status_for_doctor(self._context),
             fast_failover=await fast_failover_facts(self._context),
             releases=await self._collect_releases(),
@@ -283,17 +296,12 @@ class Doctor:
         found = (host.libvirt, host.qemu, host.acceleration.value, host.acceleration_reason)
         return facts.Hypervisor(*found, lacks_kvm=kvm.is_missing, has_lost_kvm=kvm.is_lost)
 
-    async def _check_replication(
-        self, found: facts.Replication | None, host: HostView | None, *, is_routine: bool
-    ) -> facts.Replication | None:
-        """Add what the host says about DRBD. A kernel that was updated may lack its module after the next boot."""
-        if found is None:
-            return None
+    async def _check_replication(self, host: HostView | None, *, is_routine: bool) -> facts.Replication:
+        """Ask the host about DRBD. A kernel that was updated may lack its module after the next boot."""
         problem = await self._context.host.replicas.problem()
         next_boot_problem = "" if is_routine or self._config.fake_host else await kernel_module.find_next_boot_problem()
-        if host is not None:
-            found = msgspec.structs.replace(found, separated=await separated_on_host(self._context, host))
-        return msgspec.structs.replace(found, problem=problem, next_boot_problem=next_boot_problem)
+        separated = None if host is None else await separated_on_host(self._context, host)
+        return facts.Replication(problem, next_boot_problem, separated)
 
     def _find_wrong_labels(self, pool_directories: Iterable[str]) -> tuple[facts.WrongLabel, ...] | None:
         """None if VMs do not depend on SELinux here."""
@@ -374,17 +382,13 @@ def _hide_restricted(diagnosis: Diagnosis, role: Role) -> Diagnosis:
     return msgspec.structs.replace(diagnosis, checks=visible, verdict=checks.worst_state(visible))
 
 
-def list_unreachable_nodes(recorded: tuple[str, ...] | None, view: ClusterView) -> tuple[str, ...] | None:
-    """Return the names of unreachable nodes. ``recorded`` are those of the database, None if it could not be read.
-
-    Without a leader nothing is recorded, so the nodes that this one cannot reach are added then, and this node itself
-    is left out.
-    """
-    if recorded is None or not view.is_isolated:
-        return recorded
+def isolation_facts(view: ClusterView) -> facts.Isolation | None:
+    """Return which nodes this node cannot reach; None while it has a leader."""
+    if not view.is_isolated:
+        return None
     others = [row for row in view.rows if row.id != view.node and not row.witness]
-    missing = {row.name for row in others if view.is_reachable(row.id) is False}
-    return tuple(sorted({*recorded, *missing} - {view.name_of(view.node)}))
+    unreached = tuple(row.name for row in others if view.is_reachable(row.id) is False)
+    return facts.Isolation(view.name_of(view.node), unreached)
 
 
 def _file_size(path: Path) -> int:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import msgspec
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.daemon.diagnostics.database_facts import failover_facts
 from girginosvm.features.administration.cluster.commands import RecordRecovery
 from girginosvm.features.ha.failover import failover
 from girginosvm.features.ha.failover.commands import PromoteReplica, RecoverReplicas
@@ -16,7 +13,7 @@ from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, End
 from girginosvm.features.ha.failover.queries import DrillFailover, ListDecisions, ListFlaps, SummarizeHa
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
 from girginosvm.features.monitoring.diagnostics.cluster_checks import check_failover
-from girginosvm.features.monitoring.diagnostics.facts import Failover
+from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.replication.protection.commands import ReportProtected
 from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import FAULTS, check_recovery, isolate, repair
@@ -315,14 +312,15 @@ def test_guest_that_a_full_pool_has_paused_continues_on_its_node():
 def test_drill_and_doctor_name_a_node_that_cannot_protect_its_vm():
     async def scenario(cluster):
         vm, reader = await cluster.create_vm(), cluster.engine.reader
-        assert failover_facts(reader, "") == Failover(True, 1, ())
+        (result,) = check_failover(Situation(reader, "", 0))
+        assert (result.code, result.values["count"]) == ("failover.ok", 1)
         cluster.run(DisarmHa())
         await cluster.run_for(2)
         cluster.first.state.broken = ("replicas.set_fencing",)
         cluster.run(ArmHa())
         await cluster.run_for(10)
         assert DrillFailover(vm=vm).fetch(reader).obstacles[0].endswith("replicas.set_fencing has failed")
-        results = check_failover(SimpleNamespace(failover=failover_facts(reader, system_uuid=vm)))
+        results = check_failover(Situation(reader, "", 0, Facts(system_uuid=vm)))
         assert [result.code for result in results] == ["failover.nested", "failover.unprotected"]
 
     simulate(scenario)

@@ -6,15 +6,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from girginosvm.features.backup.destination.records import all_destinations, current_key, waiting_key
+from girginosvm.features.backup.destination.key_state import key_state
+from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.backup.destination.state import DestinationState, failing_destinations
 from girginosvm.features.backup.policy import selection, status
 from girginosvm.features.backup.policy.records import Policy, all_policies
 from girginosvm.features.backup.restore_test.records import is_any_running
-from girginosvm.features.cluster.membership.service import removed_since
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine, LineName
 from girginosvm.features.monitoring.checklist.texts import line
-from girginosvm.features.shared.restore_pause import is_paused, is_rehearsal
+from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.selector import count_vms
 from girginosvm.state.reader import Reader
 
@@ -160,13 +160,13 @@ def _center_backup(reader: Reader, setup: _Setup) -> ChecklistLine:
 
 
 def _recovery_key(reader: Reader) -> ChecklistLine:
-    key = current_key(reader)
-    if key is None or not key.confirmed_at_ms:
+    key = key_state(reader)
+    if key is None or not key.is_confirmed:
         return line("recovery-key", "open", "recovery-key.unconfirmed", "confirm-key")
-    if waiting := waiting_key(reader):
-        return line("recovery-key", "open", "recovery-key.waiting", "confirm-new-key", waiting.id)
-    if (names := removed_since(reader, key.created_index)) and not is_rehearsal(reader):
-        return line("recovery-key", "open", "recovery-key.known", "rotate-key", names=", ".join(names))
+    if key.waiting:
+        return line("recovery-key", "open", "recovery-key.waiting", "confirm-new-key", key.waiting)
+    if key.known_to:
+        return line("recovery-key", "open", "recovery-key.known", "rotate-key", names=", ".join(key.known_to))
     return line("recovery-key", "ok", "recovery-key.ok")
 
 

@@ -1,9 +1,9 @@
-"""The doctor's checks. Each one turns facts into results with a state, a message and advice. Pure."""
+"""The doctor's checks. Each one turns facts, or rows of the database, into results with a state and advice."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from girginosvm.features.monitoring.diagnostics import cluster_checks as cluster
 from girginosvm.features.monitoring.diagnostics import node_checks as node
@@ -11,7 +11,7 @@ from girginosvm.features.monitoring.diagnostics.alert_channel_checks import chec
 from girginosvm.features.monitoring.diagnostics.backup_policy_checks import check_backup_policies
 from girginosvm.features.monitoring.diagnostics.center_backup_checks import check_center_backup
 from girginosvm.features.monitoring.diagnostics.comparison_checks import check_comparison
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.file_checks import check_files
 from girginosvm.features.monitoring.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.monitoring.diagnostics.pool_checks import check_guest_storage, check_shared_pools
@@ -27,79 +27,86 @@ from girginosvm.features.monitoring.diagnostics.restore_checks import check_rest
 from girginosvm.features.monitoring.diagnostics.verification_checks import check_verification
 from girginosvm.features.monitoring.diagnostics.vm_checks import check_vms
 
-CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
+
+class Stored(NamedTuple):
+    """A check that reads the database."""
+
+    run: Callable[[Situation], list[Check]]
+    is_routine: bool = True  # False: too slow for every minute, or an alert rule has the same subject
+    judges_reports: bool = False  # while no report of a node can be stored, "ok" says nothing about the present
+    otherwise: Callable[[Facts], list[Check]] = lambda _: []  # runs if the database cannot be read
+
+
+CHECKS: Final[tuple[Callable[[Facts], list[Check]] | Stored, ...]] = (
     node.check_agent,
     cluster.check_raft,
     check_vms,
     cluster.check_lag,
     node.check_journal,
     node.check_database,
-    check_comparison,
+    Stored(check_comparison, is_routine=False),
     node.check_user_data,
     node.check_disk,
     check_physical_disks,
     node.check_certificates,
-    cluster.check_center_certificate,
-    cluster.check_portal_certificate,
-    cluster.check_cluster_key,
+    Stored(cluster.check_center_certificate),
+    Stored(cluster.check_portal_certificate),
+    Stored(cluster.check_cluster_key, otherwise=cluster.check_key_age),
     check_center_backup,
-    check_recovery_key,
+    Stored(check_recovery_key),
     cluster.check_clock,
     node.check_hypervisor,
     node.check_selinux,
     check_files,
     node.check_shutdown,
     node.check_orphan_domains,
-    node.check_pools,
-    check_shared_pools,
+    Stored(node.check_pools, judges_reports=True),
+    Stored(check_shared_pools, is_routine=False, judges_reports=True),
     check_guest_storage,
-    node.check_replication,
-    check_replication_network,
+    Stored(node.check_replication),
+    Stored(check_replication_network),
     check_encryption,
-    cluster.check_failover,
-    check_racks,
+    Stored(cluster.check_failover, judges_reports=True),
+    Stored(check_racks, is_routine=False),
     check_probes,
-    node.check_networks,
+    Stored(node.check_networks, judges_reports=True),
     node.check_kernel_tables,
     node.check_images,
     node.check_ports,
-    node.check_operations,
-    check_restore,
-    check_second_sites,
-    check_verification,
-    cluster.check_nodes,
+    Stored(node.check_operations, is_routine=False, judges_reports=True),
+    Stored(check_restore, is_routine=False),
+    Stored(check_second_sites, is_routine=False),
+    Stored(check_verification, is_routine=False),
+    Stored(cluster.check_nodes, judges_reports=True),
     cluster.check_releases,
-    cluster.check_tokens,
-    check_backup_policies,
-    check_alert_channels,
+    Stored(cluster.check_tokens),
+    Stored(check_backup_policies, is_routine=False, judges_reports=True),
+    Stored(check_alert_channels, is_routine=False, judges_reports=True),
     node.check_reconcilers,
     node.check_settings,
-)
-# These judge only what nodes have reported. While no report can be stored, "ok" would say nothing about the present.
-_OF_REPORTS: Final = frozenset(
-    {
-        node.check_pools,
-        check_shared_pools,
-        cluster.check_failover,
-        node.check_networks,
-        node.check_operations,
-        cluster.check_nodes,
-        check_backup_policies,
-        check_alert_channels,
-    }
 )
 _SEVERITY: Final[dict[State, int]] = {"fail": 0, "warn": 1, "ok": 2}
 
 
-def run_checks(facts: Facts) -> list[Check]:
-    """The results of all checks, the worst first, otherwise in the order of ``CHECKS``."""
-    results, unknown = [], []
+def run_checks(found: Situation | Facts) -> list[Check]:
+    """Return the results of all checks, the worst first, otherwise in the order of ``CHECKS``.
+
+    Pass only the facts if the database cannot be read. The check of the database then reports the reason.
+    """
+    facts = found if isinstance(found, Facts) else found.facts
+    results: list[Check] = []
+    unknown = []
     for check in CHECKS:
-        for result in check(facts):
-            if result.state == "ok" and facts.host is not None and check in _OF_REPORTS:
-                unknown.append(result.name)
-            else:
-                results.append(result)
+        if not isinstance(check, Stored):
+            results += check(facts)
+        elif isinstance(found, Facts):
+            results += check.otherwise(facts)
+        elif check.is_routine or not found.is_routine:
+            for result in check.run(found):
+                if result.state == "ok" and facts.host is not None and check.judges_reports:
+                    unknown.append(result.name)
+                else:
+                    results.append(result)
     if unknown:
         results.append(cluster.unknown_results(unknown))
     return sorted(results, key=lambda result: _SEVERITY[result.state])

@@ -1,18 +1,29 @@
-"""Checks of the cluster as this node sees it: Raft, keys, clocks, releases and tokens. Pure."""
+"""Checks of the cluster as this node sees it: Raft, keys, clocks, releases and tokens."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.access.auth.service import tokens_without_expiry
+from girginosvm.features.access.center import certificates
+from girginosvm.features.access.portal.acme import get_order_plan
+from girginosvm.features.cluster.membership.service import old_keys, removed_since
+from girginosvm.features.cluster.node.service import node_name, unresponsive_nodes
+from girginosvm.features.ha.failover.queries import all_protections
+from girginosvm.features.monitoring.diagnostics.facts import Facts, Isolation, Situation
 from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.monitoring.diagnostics.responses import Check, State
+from girginosvm.features.replication.protection.failover_policy import load_policy
+from girginosvm.features.shared.restore_pause import is_rehearsal
 
 LEADER_LATE_MS: Final = 1_000  # a leader sends ten messages a second
 MAX_LAG_ENTRIES: Final = 200  # as ``CAUGHT_UP_ENTRIES`` of the Raft layer
 CLOCK_OFFSET_WARN_MS: Final = 5_000
 CLOCK_OFFSET_FAIL_MS: Final = 60_000
 LOG_AHEAD_WARN_MS: Final = 600_000
+_DAY_MS: Final = 86_400_000
+_OLD_TOKEN_MS: Final = 180 * _DAY_MS
+_HOSTING_NODE: Final = "SELECT node FROM vm WHERE id = ?1 UNION SELECT node FROM vm_foreign WHERE id = ?1 ORDER BY node"
 
 
 def check_raft(facts: Facts) -> list[Check]:
@@ -67,56 +78,54 @@ def check_lag(facts: Facts) -> list[Check]:
     return results or ([check_result("lag", "ok", "lag.ok")] if lag else [])
 
 
-def check_cluster_key(facts: Facts) -> list[Check]:
-    """The keys of removed nodes are not accepted any more; and the age of the cluster key."""
-    if facts.old_keys and facts.old_keys_wait:
-        values = {
-            "names": ", ".join(facts.old_keys),
-            "waits": ", ".join(facts.old_keys_wait),
-            "node": facts.old_keys_wait[0],
-        }
+def check_cluster_key(situation: Situation) -> list[Check]:
+    """The keys of removed nodes are not accepted any more."""
+    old = old_keys(situation.db)
+    if old.removed and old.waits:
+        values = {"names": ", ".join(old.removed), "waits": ", ".join(old.waits), "node": old.waits[0]}
         return [check_result("cluster key", "fail", "key.old", "key.old", **values)]
-    if facts.cluster_key_days is None:
-        return []
-    return [check_result("cluster key", "ok", "key.age", days=facts.cluster_key_days)]
+    return check_key_age(situation.facts)
 
 
-def check_center_certificate(facts: Facts) -> list[Check]:
+def check_key_age(facts: Facts) -> list[Check]:
+    """Report the age of the cluster key."""
+    days = facts.cluster_key_days
+    return [] if days is None else [check_result("cluster key", "ok", "key.age", days=days)]
+
+
+def check_center_certificate(situation: Situation) -> list[Check]:
     """Browsers trust the centers, also in the coming weeks."""
-    certificate = facts.center_certificate
+    db = situation.db
+    certificate, account = certificates.get_certificate(db), certificates.get_account(db)
+    advice, why = ("center.renewed", account.problem) if account else ("center", "")
+    failed_order = [check_result("center certificate", "warn", "center.problem", advice, why=why)] if why else []
     if certificate is None:
-        return []
-    days, advice = certificate.days_left, "center.renewed" if certificate.is_renewed else "center"
-    results = []
-    if days is not None and days < 0:
+        return failed_order
+    days, results = (certificate.valid_until_ms - situation.now_ms) // _DAY_MS, []
+    if days < 0:
         results.append(check_result("center certificate", "fail", "center.ended", advice, days=-days))
-    elif days is not None and certificate.ends_soon:
+    elif certificate.ends_soon(situation.now_ms):
         results.append(check_result("center certificate", "warn", "center.ends", advice, days=days))
-    if certificate.known_to and not facts.is_rehearsal:  # the nodes of its original still use it
-        names = ", ".join(certificate.known_to)
+    # The cluster replaces a certificate that it has ordered itself. The original of a rehearsal still uses its own.
+    if not (account or is_rehearsal(db)) and (names := ", ".join(removed_since(db, certificate.created_index))):
         results.append(check_result("center certificate", "warn", "center.known", advice, names=names))
-    if certificate.uncovered:
-        hosts = ", ".join(certificate.uncovered)
+    if hosts := ", ".join(certificates.uncovered_hosts(certificates.public_hosts(db), certificate.names)):
         results.append(check_result("center certificate", "warn", "center.names", advice, names=hosts))
-    if certificate.problem:
-        results.append(check_result("center certificate", "warn", "center.problem", advice, why=certificate.problem))
-    if results or days is None:
-        return results
-    return [check_result("center certificate", "ok", "center.ok", days=days)]
+    return [*results, *failed_order] or [check_result("center certificate", "ok", "center.ok", days=days)]
 
 
-def check_portal_certificate(facts: Facts) -> list[Check]:
+def check_portal_certificate(situation: Situation) -> list[Check]:
     """The tenant portal gets its certificate by ACME. This check never fails, since that would undo an update."""
-    certificate = facts.portal_certificate
-    if certificate is None:
+    plan = get_order_plan(situation.db)
+    if plan is None:
         return []
-    days = certificate.days_left
-    if certificate.problem:
-        return [check_result("portal certificate", "warn", "portal.problem", "portal", why=certificate.problem)]
-    if days is None:
+    if plan.account.problem:
+        return [check_result("portal certificate", "warn", "portal.problem", "portal", why=plan.account.problem)]
+    if plan.certificate is None:
         return []
-    if certificate.ends_soon:
+    if plan.certificate.ends_soon(situation.now_ms):
         return [check_result("portal certificate", "warn", "portal.overdue", "portal")]
+    days = (plan.certificate.valid_until_ms - situation.now_ms) // _DAY_MS
     return [check_result("portal certificate", "ok", "portal.ok", days=days)]
 
 
@@ -143,32 +152,38 @@ def _check_log_time(facts: Facts) -> list[Check]:
     return [check_result("clock", "warn", "clock.log", "clock.log", minutes=facts.log_ahead_ms // 60_000)]
 
 
-def check_nodes(facts: Facts) -> list[Check]:
+def check_nodes(situation: Situation) -> list[Check]:
     """Every node is reachable and reports its state."""
-    if facts.unreachable_nodes:
-        names = ", ".join(facts.unreachable_nodes)
+    facts = situation.facts
+    if unreachable := list_unreachable_nodes(unresponsive_nodes(situation.db), facts.isolation):
+        names = ", ".join(unreachable)
         vm_counts = {member.name: member.vms for member in facts.quorum.members} if facts.quorum else {}
-        vms = ", ".join(f"{count} ({name})" for name in facts.unreachable_nodes if (count := vm_counts.get(name)))
+        vms = ", ".join(f"{count} ({name})" for name in unreachable if (count := vm_counts.get(name)))
         if vms:
             return [check_result("nodes", "warn", "nodes.silent-vms", "nodes", names=names, vms=vms)]
         return [check_result("nodes", "warn", "nodes.silent", "nodes", names=names)]
-    return [] if facts.unreachable_nodes is None else [check_result("nodes", "ok", "nodes.ok")]
+    return [check_result("nodes", "ok", "nodes.ok")]
 
 
-def check_failover(facts: Facts) -> list[Check]:
+def check_failover(situation: Situation) -> list[Check]:
     """VMs with replicated disks would be taken over, and this node would not fail together with another one."""
-    state = facts.failover
-    if state is None:
+    db = situation.db
+    host = db.value(_HOSTING_NODE, (situation.facts.system_uuid,))
+    hosted_by = node_name(db, host) if host else ""
+    if situation.is_routine and not hosted_by:  # the rest can only be a warning
         return []
-    results = []
-    if state.hosted_by:
-        results.append(check_result("failover", "fail", "failover.nested", "failover.nested", node=state.hosted_by))
-    if not state.armed:
+    vms = [vm for vm in all_protections(db) if vm.state not in ("stopped", "paused")]
+    if not vms:
+        return []
+    results, unprotected = [], [vm.vm for vm in vms if vm.state != "protected"]
+    if hosted_by:
+        results.append(check_result("failover", "fail", "failover.nested", "failover.nested", node=hosted_by))
+    if not load_policy(db).armed:
         results.append(check_result("failover", "warn", "failover.off", "failover.off"))
-    elif state.unprotected:
-        names = ", ".join(state.unprotected)
+    elif unprotected:
+        names = ", ".join(unprotected)
         results.append(check_result("failover", "warn", "failover.unprotected", "failover", names=names))
-    return results or [check_result("failover", "ok", "failover.ok", count=state.protected)]
+    return results or [check_result("failover", "ok", "failover.ok", count=len(vms))]
 
 
 def check_releases(facts: Facts) -> list[Check]:
@@ -185,14 +200,19 @@ def check_releases(facts: Facts) -> list[Check]:
     return [check_result("releases", "ok", "releases.ok", level=releases.level)]
 
 
-def check_tokens(facts: Facts) -> list[Check]:
+def check_tokens(situation: Situation) -> list[Check]:
     """No old token is valid for ever, and the token of the settings is hard to guess."""
-    results = []
+    facts, results = situation.facts, []
     if facts.token_weakness:
         results.append(check_result("tokens", "fail", "tokens.weak", "tokens.weak", why=facts.token_weakness))
-    if facts.tokens_without_expiry:
-        names = ", ".join(facts.tokens_without_expiry)
+    if names := ", ".join(tokens_without_expiry(situation.db, situation.now_ms - _OLD_TOKEN_MS)):
         results.append(check_result("tokens", "warn", "tokens.endless", "tokens", names=names))
-    if results or facts.tokens_without_expiry is None:
-        return results
-    return [check_result("tokens", "ok", "tokens.ok")]
+    return results or [check_result("tokens", "ok", "tokens.ok")]
+
+
+def list_unreachable_nodes(recorded: tuple[str, ...], isolation: Isolation | None) -> tuple[str, ...]:
+    """Return the names of unreachable nodes. ``recorded`` are those of the database.
+
+    Without a leader nothing is recorded. So the nodes that this node cannot reach are added, and this node is left out.
+    """
+    return tuple(sorted({*recorded, *isolation.unreached} - {isolation.own_name})) if isolation else recorded

@@ -1,4 +1,4 @@
-"""Checks of this node itself: journal, database, disks, certificates, VMs, pools, networks and settings. Pure."""
+"""Checks of this node itself: journal, database, disks, certificates, VMs, pools, networks and settings."""
 
 from __future__ import annotations
 
@@ -6,9 +6,15 @@ from typing import Final
 
 from girginosvm.core.parsing.units import GIB, MIB, format_size
 from girginosvm.core.texts.stored_messages import decode_value
-from girginosvm.features.monitoring.diagnostics.facts import Certificate, Facts, FileSystem, OrphanDomain, PoolReport
+from girginosvm.features.cluster.operation.service import running_operations
+from girginosvm.features.monitoring.diagnostics.facts import Certificate, Facts, FileSystem, OrphanDomain, Situation
 from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.monitoring.diagnostics.responses import Check, State
+from girginosvm.features.network.firewall.size_limit import oversized_firewalls
+from girginosvm.features.network.network.records import all_networks
+from girginosvm.features.network.network.service import network_problems
+from girginosvm.features.replication.replica.service import names_of_separated_vms, names_of_vms_with_copy
+from girginosvm.features.storage.pool.service import PoolReport, reported_pools
 
 SLOW_FLUSH_MS: Final = 500
 STALLED_FLUSH_MS: Final = 3_000  # by then a leader steps down
@@ -151,10 +157,10 @@ def check_hypervisor(facts: Facts) -> list[Check]:
     return [check_result("libvirt", "ok", "libvirt.ok", **versions)]
 
 
-def check_replication(facts: Facts) -> list[Check]:
+def check_replication(situation: Situation) -> list[Check]:
     """DRBD works, also after the next boot, and the copies of disks are equal."""
-    state = facts.replication
-    if state is None:
+    db, state = situation.db, situation.facts.replication
+    if state is None or not (copies := names_of_vms_with_copy(db, situation.node)):
         return []
     results = []
     if state.problem:
@@ -162,10 +168,10 @@ def check_replication(facts: Facts) -> list[Check]:
     elif state.next_boot_problem:
         why = state.next_boot_problem
         results.append(check_result("replication", "warn", "replication.next-boot", "replication", why=why))
-    if state.separated:
-        names = ", ".join(state.separated)
+    separated = names_of_separated_vms(db, situation.node) if state.separated is None else state.separated
+    if names := ", ".join(separated):
         results.append(check_result("replication", "warn", "replication.separated", "replication", names=names))
-    return results or [check_result("replication", "ok", "replication.ok", count=state.copies)]
+    return results or [check_result("replication", "ok", "replication.ok", count=len(copies))]
 
 
 def check_kernel_tables(facts: Facts) -> list[Check]:
@@ -247,9 +253,9 @@ def _describe_orphan(orphan: OrphanDomain) -> Check:
     return check_result("machines", state, code, code, domain=orphan.domain, id=orphan.id)
 
 
-def check_pools(facts: Facts) -> list[Check]:
+def check_pools(situation: Situation) -> list[Check]:
     """Every pool is available and has more free space than its reserve."""
-    return [_check_pool(pool) for pool in facts.pools]
+    return [_check_pool(pool) for pool in reported_pools(situation.db, situation.node)]
 
 
 def _check_pool(pool: PoolReport) -> Check:
@@ -267,17 +273,17 @@ def _check_pool(pool: PoolReport) -> Check:
     return check_result("pool", "ok", "pool.ok", **values)
 
 
-def check_networks(facts: Facts) -> list[Check]:
+def check_networks(situation: Situation) -> list[Check]:
     """Every network is set up and connected here, its guests get a name server, and no firewall is over its limit."""
-    if facts.failed_networks is None:
-        return []
+    db, facts = situation.db, situation.facts
     results = [
-        check_result("network", "fail", "network.problem", "network", name=network.name, why=network.problem)
-        for network in facts.failed_networks
+        check_result("network", "fail", "network.problem", "network", name=name, why=why)
+        for name, why in network_problems(db, situation.node)
     ]
     results += [
-        check_result("network", "warn", "network.no-dns", "network.no-dns", name=name)
-        for name in facts.networks_without_dns
+        check_result("network", "warn", "network.no-dns", "network.no-dns", name=each.name)
+        for each in (all_networks(db) if facts.lacks_ipv6_name_server else ())
+        if each.gateway6 and not each.cidr and ":" not in each.dns and each.node in ("", situation.node)
     ]
     results += [
         check_result("network", "warn", "network.no-card", "network.no-card", name=name, bridge=bridge)
@@ -289,9 +295,9 @@ def check_networks(facts: Facts) -> list[Check]:
     ]
     if facts.leased_address:
         results.append(check_result("network", "warn", "network.lease", "network.lease", address=facts.leased_address))
-    if facts.oversized_firewalls:
-        largest, size = max(facts.oversized_firewalls, key=lambda firewall: firewall[1])
-        names = ", ".join(name for name, _ in facts.oversized_firewalls)
+    if not situation.is_routine and (oversized := oversized_firewalls(db)):
+        largest, size = max(oversized, key=lambda firewall: firewall[1])
+        names = ", ".join(name for name, _ in oversized)
         results.append(
             check_result(
                 "network",
@@ -336,14 +342,15 @@ def check_ports(facts: Facts) -> list[Check]:
     return [check_result("ports", "ok", "ports.ok", ports=names)] if facts.ports else []
 
 
-def check_operations(facts: Facts) -> list[Check]:
+def check_operations(situation: Situation) -> list[Check]:
     """No operation has been running for suspiciously long."""
-    if facts.running_operations is None:
-        return []
-    late = [operation for operation in facts.running_operations if operation.minutes >= OPERATION_LATE_MINUTES]
+    # A drill that compares disks takes hours, and nothing waits for it.
+    running = [each for each in running_operations(situation.db, situation.node) if each.kind != "vm.drill"]
+    minutes = {each.id: (situation.now_ms - each.since_ms) // 60_000 for each in running}
+    late = [each for each in running if minutes[each.id] >= OPERATION_LATE_MINUTES]
     if not late:
-        return [check_result("operations", "ok", "operations.ok", count=len(facts.running_operations))]
-    oldest = max(late, key=lambda operation: operation.minutes)
+        return [check_result("operations", "ok", "operations.ok", count=len(running))]
+    oldest = max(late, key=lambda operation: minutes[operation.id])
     return [
         check_result(
             "operations",
@@ -355,7 +362,7 @@ def check_operations(facts: Facts) -> list[Check]:
             limit=OPERATION_LATE_MINUTES,
             kind=oldest.kind,
             name=oldest.subject,
-            minutes=oldest.minutes,
+            minutes=minutes[oldest.id],
             why=decode_value(oldest.step, "step"),
         )
     ]

@@ -5,13 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from girginosvm.features.monitoring.diagnostics.facts import Facts, SharedPool
+from girginosvm.features.monitoring.alert.rules.shared_pools import waiting_fences
+from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.monitoring.diagnostics.responses import Check
+from girginosvm.features.replication.protection.service import PREPARED_VMS
+from girginosvm.features.storage.shared_pool import records, service
+from girginosvm.features.storage.shared_pool.records import SharedPool
+from girginosvm.state.reader import Reader
 
 # Monitors with their default settings need 0.7 s, and with a short ``paxos_propose_interval`` 0.1 s.
 _SLOW_FENCE_MS: Final = 400
 _LISTED: Final = 5
+_PREPARED: Final = f"SELECT 1 FROM vm_disk WHERE pool = ? AND vm IN ({PREPARED_VMS}) LIMIT 1"
 
 
 def check_guest_storage(facts: Facts) -> list[Check]:
@@ -32,27 +38,31 @@ def check_guest_storage(facts: Facts) -> list[Check]:
     return results
 
 
-def check_shared_pools(facts: Facts) -> list[Check]:
-    """No guest waits for Ceph or NFS, the storage is healthy, and its fence is proved."""
-    return [
-        result
-        for pool in facts.shared_pools
-        for result in (*_waits(pool), *(_findings(pool) if pool.reached else ()), _fence(pool))
-    ]
+def check_shared_pools(situation: Situation) -> list[Check]:
+    """No guest waits for Ceph or NFS, the storage is healthy, and its fence is proved.
+
+    Only the database is asked, because the storage may hang. The check of all pools reports those that are not claimed.
+    """
+    db, results = situation.db, list[Check]()
+    for pool in records.shared_pools(db):
+        if pool.is_claimed:
+            is_current = service.reaches(db, pool.id, situation.node)
+            results += (*_waits(db, pool), *(_findings(db, pool) if is_current else ()), _fence(db, pool))
+    return results
 
 
 def _listed(vms: tuple[str, ...]) -> dict[str, str | int]:
     return {"count": len(vms), "names": ", ".join(vms[:_LISTED]) + ", ..." * (len(vms) > _LISTED)}
 
 
-def _waits(pool: SharedPool) -> Iterator[Check]:
-    if pool.waiting_vms:
-        yield check_result("pool", "fail", "pool.waiting", "pool.show", name=pool.name, **_listed(pool.waiting_vms))
-    if pool.unfenced_vms:
-        yield check_result("pool", "fail", "pool.fencing", "pool.fencing", name=pool.name, **_listed(pool.unfenced_vms))
+def _waits(db: Reader, pool: SharedPool) -> Iterator[Check]:
+    if waiting := tuple(service.waiting_vms(db, pool)):
+        yield check_result("pool", "fail", "pool.waiting", "pool.show", name=pool.name, **_listed(waiting))
+    if unfenced := tuple(fence.name for fence in waiting_fences(db) if fence.pool == pool.id):
+        yield check_result("pool", "fail", "pool.fencing", "pool.fencing", name=pool.name, **_listed(unfenced))
 
 
-def _findings(pool: SharedPool) -> Iterator[Check]:
+def _findings(db: Reader, pool: SharedPool) -> Iterator[Check]:
     name, why = pool.name, pool.health_detail or pool.health
     if pool.is_full:
         yield check_result("pool", "fail", "pool.no-writes", "pool", name=name)
@@ -60,19 +70,19 @@ def _findings(pool: SharedPool) -> Iterator[Check]:
         yield check_result(
             "pool", "fail" if pool.health == "error" else "warn", "pool.ceph", "pool.ceph", name=name, why=why
         )
-    if pool.unknown_clients:
-        yield check_result("pool", "fail", "pool.clients", "pool.show", name=name, count=pool.unknown_clients)
-    if pool.orphans:
-        yield check_result("pool", "warn", "pool.orphans", "pool.show", name=name, count=pool.orphans)
+    if clients := records.unknown_clients_in(db, pool.id):
+        yield check_result("pool", "fail", "pool.clients", "pool.show", name=name, count=len(clients))
+    if orphans := records.orphans_in(db, pool.id):
+        yield check_result("pool", "warn", "pool.orphans", "pool.show", name=name, count=len(orphans))
 
 
-def _fence(pool: SharedPool) -> Check:
+def _fence(db: Reader, pool: SharedPool) -> Check:
     name = pool.name
     if pool.fence == "failed":
         return check_result("pool", "warn", "pool.fence-failed", "pool.check", name=name, why=pool.fence_problem)
     if pool.fence != "proved":
         return check_result("pool", "warn", "pool.fence-untried", "pool.check", name=name)
     # Ceph's default is safe, and may not be the user's to change. So this is advice, and no warning.
-    if pool.has_prepared_vms and pool.blocklist_ms > _SLOW_FENCE_MS:
-        return check_result("pool", "ok", "pool.fence-slow", name=name, ms=pool.blocklist_ms)
+    if pool.kind.fence == "blocklist" and pool.fence_ms > _SLOW_FENCE_MS and db.one(_PREPARED, (pool.id,)):
+        return check_result("pool", "ok", "pool.fence-slow", name=name, ms=pool.fence_ms)
     return check_result("pool", "ok", "pool.fence-ok", name=name)

@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from typing import Final
+
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.monitoring.diagnostics.responses import Check
 
+_OTHER_ADDRESSES: Final = """SELECT m.name, ifnull(a.address, '') FROM member m
+LEFT JOIN replication_address a ON a.node = m.id WHERE witness = 0 AND m.id <> ? ORDER BY m.name"""
 
-def check_replication_network(facts: Facts) -> list[Check]:
+
+def check_replication_network(situation: Situation) -> list[Check]:
     """The host has its ``replication_address``, and all nodes for VMs can use that network with it."""
-    network = facts.replication_network
-    if network is None:
+    address = situation.facts.replication_address
+    if not address:
         return []
-    address, names = network.address, ", ".join(network.nodes_outside)
-    if not network.is_on_host:
+    if address not in nodes.addresses(situation.db, situation.node):
         return [
             check_result(
                 "replication network", "warn", "replication-network.missing", "replication-network", address=address
             )
         ]
-    if names:
+    others = situation.db.mapping(_OTHER_ADDRESSES, (situation.node,))
+    if names := ", ".join(name for name, other in others.items() if not other or (":" in other) != (":" in address)):
         return [
             check_result(
                 "replication network", "warn", "replication-network.partial", "replication-network", names=names

@@ -18,6 +18,8 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.diagnostics import doctor, local_facts
 from girginosvm.features.monitoring.checklist.texts import line
 from girginosvm.features.monitoring.diagnostics import facts
+from girginosvm.features.monitoring.diagnostics.checks import run_checks as run_all_checks
+from girginosvm.features.monitoring.diagnostics.cluster_checks import list_unreachable_nodes
 from girginosvm.features.monitoring.diagnostics.requests import ShowDoctor
 from girginosvm.features.monitoring.diagnostics.responses import Check, Diagnosis
 from girginosvm.http.backend import Caller
@@ -84,13 +86,13 @@ def test_filesystem_facts_cover_the_data_directories(tmp_path: Path) -> None:
 
 
 def test_unreachable_nodes_are_listed_without_a_leader_too() -> None:
-    isolated = snapshot(replace(ISOLATED, connected=())).view
-    assert doctor.list_unreachable_nodes((), isolated) == ("n2", "n3")
-    assert doctor.list_unreachable_nodes(("n9",), isolated) == ("n2", "n3", "n9")
-    assert doctor.list_unreachable_nodes(("n1", "n2"), isolated) == ("n2", "n3")  # n1 answers
-    assert doctor.list_unreachable_nodes(None, isolated) is None
-    assert doctor.list_unreachable_nodes((), snapshot(LEADER).view) == ()
-    assert doctor.list_unreachable_nodes((), snapshot(None).view) == ("n2", "n3")
+    isolated = doctor.isolation_facts(snapshot(replace(ISOLATED, connected=())).view)
+    assert list_unreachable_nodes((), isolated) == ("n2", "n3")
+    assert list_unreachable_nodes(("n9",), isolated) == ("n2", "n3", "n9")
+    assert list_unreachable_nodes(("n1", "n2"), isolated) == ("n2", "n3")  # n1 answers
+    assert run_all_checks(facts.Facts(isolation=isolated)) == []  # without a database
+    assert list_unreachable_nodes((), doctor.isolation_facts(snapshot(LEADER).view)) == ()
+    assert list_unreachable_nodes((), doctor.isolation_facts(snapshot(None).view)) == ("n2", "n3")
 
 
 @pytest.mark.parametrize(

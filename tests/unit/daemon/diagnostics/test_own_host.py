@@ -17,11 +17,11 @@ from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica
 from girginosvm.daemon.diagnostics import own_host
-from girginosvm.daemon.diagnostics.database_facts import separated_on_host
+from girginosvm.daemon.diagnostics.host_facts import separated_on_host
 from girginosvm.features.cluster.node.commands import ReportReachability
 from girginosvm.features.ha.drill.queries import DrillOutage, ListOutages
 from girginosvm.features.ha.failover.queries import DrillFailover, ExplainFailover, ListProtections, SummarizeHa
-from girginosvm.features.monitoring.diagnostics import facts
+from girginosvm.features.monitoring.diagnostics import checks, cluster_checks, facts
 from girginosvm.features.monitoring.diagnostics.checks import run_checks
 from girginosvm.features.replication.replica.queries import ListReplicas
 from girginosvm.features.shared.timestamps import rfc3339
@@ -206,11 +206,21 @@ async def test_figures_of_a_pool_on_an_unreachable_node_are_marked(node: CutOffN
     assert {pool.available_bytes.get("third", 0) for pool in pools} == {0}
 
 
-async def test_doctor_names_frozen_vms_and_calls_no_stored_report_ok(node: CutOffNode) -> None:
+async def test_doctor_names_frozen_vms_and_calls_no_stored_report_ok(
+    node: CutOffNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
     node.suspend_writes()
-    stored = facts.Facts(failover=facts.Failover(True, 2, ()))
+    monkeypatch.setattr(cluster_checks, "all_protections", lambda _: [SimpleNamespace(state="protected")])
+    monkeypatch.setattr(cluster_checks, "load_policy", lambda _: SimpleNamespace(armed=True))
+    others = [
+        each
+        for each in checks.CHECKS
+        if isinstance(each, checks.Stored) and each.run is not cluster_checks.check_failover
+    ]
+    monkeypatch.setattr(checks, "CHECKS", [each for each in checks.CHECKS if each not in others])
+    stored = facts.Situation(node.engine.reader, "", node.engine.now_ms)
     assert [check.code for check in run_checks(stored)] == ["failover.ok"]
-    frozen, outdated, running = run_checks(replace(stored, host=await node.host.view()))
+    frozen, outdated, running = run_checks(replace(stored, facts=facts.Facts(host=await node.host.view())))
     assert (frozen.state, frozen.values["names"], "explain vm-frozen" in frozen.next) == ("fail", "mail", True)
     assert (outdated.state, outdated.values["names"]) == ("warn", "failover")
     assert running.says.endswith("2 of 3. The state of VMs on other nodes is not known")

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.destination.records import current_key, get_destination
+from girginosvm.features.backup.destination.key_state import key_state
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.state import failing_destinations
 from girginosvm.features.backup.policy.status import policy_destinations
 from girginosvm.features.backup.second_site.records import all_sites
@@ -23,8 +24,8 @@ WHERE t.result IN ('allowed', 'locked') ORDER BY d.name"""
 
 def _unconfirmed_key(situation: Situation) -> Iterator[Cause]:
     """Older keys are in each archive that the current one opens."""
-    key = current_key(situation.db)
-    if key is not None and not key.confirmed_at_ms and situation.db.value(_HAS_BACKUPS):
+    key = key_state(situation.db)
+    if key is not None and not key.is_confirmed and situation.db.value(_HAS_BACKUPS):
         message = phrase(
             ("backups use the recovery key {key}, but no user has confirmed that a copy of the key is saved"),
             key=key.id,

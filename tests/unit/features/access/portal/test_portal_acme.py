@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import Conflict, PreconditionFailed
-from girginosvm.daemon.diagnostics.database_facts import portal_certificate_facts
 from girginosvm.features.access.center import acme_commands as orders
 from girginosvm.features.access.center import certificates
 from girginosvm.features.access.center.certificate_commands import StoreCertificate
@@ -13,6 +12,8 @@ from girginosvm.features.access.portal.certificate_commands import RemovePortalC
 from girginosvm.features.access.portal.commands import DisablePortal, EnablePortal
 from girginosvm.features.access.portal.queries import ShowPortal
 from girginosvm.features.monitoring.alert.rules.rule import DAY_MS
+from girginosvm.features.monitoring.diagnostics.cluster_checks import check_portal_certificate
+from girginosvm.features.monitoring.diagnostics.facts import Situation
 from tests.support.feature_engine import NODE
 from tests.support.recorded_portal import CERTIFICATE
 from tests.unit.features.access.portal.test_portal_alerts import causes
@@ -83,7 +84,8 @@ def test_failed_renewal_is_an_alert_and_a_finding_until_an_order_succeeds(engine
     assert [len(causes(engine, "portal-certificate-expiring", int(days * DAY_MS))) for days in (4.5, 5.5)] == [0, 1]
     engine.run(orders.ReportAcmeFailure(order=start(engine), code="acme-unreachable", problem="no CA answers"))
     assert causes(engine, "portal-renewal-failed") == ["portal certificate"]
-    assert portal_certificate_facts(engine.reader, engine.now_ms).problem == "no CA answers"
+    (result,) = check_portal_certificate(Situation(engine.reader, "", engine.now_ms))
+    assert (result.code, result.values["why"]) == ("portal.problem", "no CA answers")
     engine.run(ACCOUNT)
     assert (ShowPortal().fetch(engine.reader).certificate, days_until_order(engine)) == ("acme", 0)
     issue(engine, start(engine))

@@ -9,14 +9,13 @@ import pytest
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Forbidden, Problem, WrongNode
-from girginosvm.daemon.diagnostics.database_facts import comparison_facts
 from girginosvm.features.administration.cluster.comparison_commands import ReportDigests, StartComparison
 from girginosvm.features.administration.cluster.comparison_handlers import choose_source, replace_database
 from girginosvm.features.administration.cluster.comparison_requests import ReplaceDatabase
 from girginosvm.features.administration.cluster.verdicts import REPORT_WAIT_MS, is_due, load_verdicts
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.monitoring.diagnostics.comparison_checks import check_comparison
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.facts import Situation
 from tests.support.alert_watch import HOUR_S, AlertWatch
 from tests.support.feature_engine import Engine
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
@@ -46,8 +45,8 @@ def compare(engine: Engine, contents: str, *, wait_ms: int = REPORT_WAIT_MS) -> 
 def doctor(engine: Engine) -> str:
     """Return the code of the check on each member."""
     members = engine.reader.column("SELECT id FROM member ORDER BY id")
-    facts = [Facts(comparison=comparison_facts(engine.reader, member, engine.now_ms)) for member in members]
-    return " ".join(check.code.removeprefix("comparison.") for each in facts for check in check_comparison(each))
+    nodes = [Situation(engine.reader, member, engine.now_ms) for member in members]
+    return " ".join(check.code.removeprefix("comparison.") for each in nodes for check in check_comparison(each))
 
 
 @pytest.mark.parametrize(
@@ -89,7 +88,7 @@ def test_old_comparison_is_a_warning_and_the_next_one_is_due(engine: Engine, mem
 
 
 def test_nothing_is_due_on_a_single_node_or_below_level_4(engine: Engine) -> None:
-    assert (is_due(engine.reader, HOUR_MS), comparison_facts(engine.reader, FIRST, 0)) == (False, None)
+    assert (is_due(engine.reader, HOUR_MS), check_comparison(Situation(engine.reader, FIRST, 0))) == (False, [])
     with contextlib.closing(Engine(level=3)) as old:
         create_members(old)
         assert (is_due(old.reader, old.now_ms), doctor(old)) == (False, "none none none")

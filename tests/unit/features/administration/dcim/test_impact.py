@@ -10,7 +10,7 @@ from girginosvm.features.administration.dcim.impact import ShowImpact
 from girginosvm.features.administration.dcim.shared_risks import find_shared_risks
 from girginosvm.features.cluster.membership.votes import ReportVoters
 from girginosvm.features.cluster.node.commands import BeginMaintenance
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.facts import Situation
 from girginosvm.features.monitoring.diagnostics.rack_checks import check_racks
 from girginosvm.state.reader import Viewpoint
 from tests.support.alert_watch import AlertWatch
@@ -37,7 +37,7 @@ def losses(engine, target):
 
 
 def doctor(engine):
-    return [(check.state, check.says) for check in check_racks(Facts(shared_risks=find_shared_risks(engine.reader)))]
+    return [(check.state, check.says) for check in check_racks(Situation(engine.reader, "", engine.now_ms))]
 
 
 def test_rack_takes_its_nodes_their_vms_and_their_customers(engine):

@@ -3,12 +3,12 @@
 import pytest
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.daemon.diagnostics.database_facts import read_tables
-from girginosvm.daemon.diagnostics.shared_pool_facts import shared_pool_facts
+from girginosvm.daemon.diagnostics.host_facts import compare_with_host
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from girginosvm.features.monitoring.checklist.failover_line import failover_line
 from girginosvm.features.monitoring.diagnostics.checks import run_checks
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.facts import Situation
+from girginosvm.features.monitoring.diagnostics.pool_checks import check_shared_pools
 from girginosvm.features.monitoring.metrics.states import cluster_gauges
 from girginosvm.features.replication.shared_disks.commands import ClientKey, RecordClients
 from girginosvm.features.storage.shared_pool.commands import StoreFenceProof
@@ -33,7 +33,7 @@ def pool_alerts(watch):
 
 
 def doctor(engine):
-    checks = run_checks(Facts(shared_pools=shared_pool_facts(engine.reader, SECOND)))
+    checks = check_shared_pools(Situation(engine.reader, SECOND, engine.now_ms))
     return {check.code: check.state for check in checks if check.name == "pool"}
 
 
@@ -164,8 +164,9 @@ async def test_protected_vm_needs_no_drbd_but_a_proved_fence(engine, watch, pool
     protect_shared(engine, vm, SECOND)
     assert (failover_line(engine.reader).state, doctor(engine)) == ("ok", {"pool.fence-slow": "ok"})
     watch.context.node = FIRST
-    tables = await read_tables(watch.context)
-    assert (tables.replication, len(tables.shared_pools)) == (None, 1)
+    _, expected = await compare_with_host(watch.context)
+    codes = [check.code for check in run_checks(Situation(engine.reader, FIRST, engine.now_ms))]
+    assert (expected.has_copies, codes.count("pool.fence-slow")) == (False, 1)
     engine.run(StoreFenceProof(pool=pool, revision=1, proof=FenceProof(result="failed", problem="it wrote")))
     assert (failover_line(engine.reader).state, doctor(engine)) == ("open", {"pool.fence-failed": "warn"})
     await watch.wait(1000, step_s=500)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from itertools import pairwise
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -21,9 +20,10 @@ from girginosvm.features.monitoring.alert_channel import plan
 from girginosvm.features.monitoring.alert_channel.commands import MAX_CHANNELS, RemoveAlertChannel, StoreAlertChannel
 from girginosvm.features.monitoring.alert_channel.deliveries import MAX_ENDED, MAX_PENDING, Attempt, ReportAlertChannel
 from girginosvm.features.monitoring.alert_channel.queries import ListAlertDeliveries, ShowAlertChannel, find_id
-from girginosvm.features.monitoring.alert_channel.records import channel_health, get_channel
+from girginosvm.features.monitoring.alert_channel.records import get_channel
 from girginosvm.features.monitoring.alert_channel.wording import text_of
 from girginosvm.features.monitoring.diagnostics.alert_channel_checks import check_alert_channels
+from girginosvm.features.monitoring.diagnostics.facts import Situation
 from tests.support.alert_channels import EMAIL, HEARTBEAT, WEBHOOK, add_channel, end_alerts, start_alerts
 from tests.support.feature_engine import Engine
 
@@ -279,8 +279,8 @@ def test_rehearsal_sends_no_message_and_no_heartbeat(node) -> None:
 
 def test_doctor_warns_of_a_channel_after_ten_minutes_and_only_points_out_that_there_is_none(node) -> None:
     def findings() -> list[tuple[str, str]]:
-        facts = SimpleNamespace(alert_channels=channel_health(node.engine.reader, node.wall_ms()))
-        return [(check.state, check.says) for check in check_alert_channels(facts)]
+        situation = Situation(node.engine.reader, "", node.wall_ms())
+        return [(check.state, check.says) for check in check_alert_channels(situation)]
 
     add_channel(node.engine, "alive", **HEARTBEAT)
     assert findings() == [("ok", "there is no channel, so alerts are not sent")]

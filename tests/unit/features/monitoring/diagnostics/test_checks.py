@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 import shlex
+from contextlib import ExitStack, closing
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock, patch
 
 import msgspec
 import pytest
@@ -13,10 +16,24 @@ from girginosvm.cli import command_table, commands
 from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.messages import Message, message
-from girginosvm.features.monitoring.diagnostics import checks, facts
+from girginosvm.features.backup.destination import key_state
+from girginosvm.features.backup.destination.key_state import KeyState
+from girginosvm.features.cluster.membership.service import OldKeys
+from girginosvm.features.cluster.operation.service import RunningOperation
+from girginosvm.features.monitoring.diagnostics import (
+    backup_policy_checks,
+    checks,
+    cluster_checks,
+    facts,
+    node_checks,
+    recovery_key_checks,
+    restore_checks,
+)
 from girginosvm.features.monitoring.diagnostics.facts import Facts
 from girginosvm.features.monitoring.diagnostics.messages import CheckMessage
 from girginosvm.features.monitoring.diagnostics.responses import Check, Quorum, QuorumMember
+from girginosvm.features.storage.pool.service import PoolReport
+from tests.support.feature_engine import Engine
 
 NEWEST_LEVEL = message("level.newest", level=1)
 LEVEL_WAITS = message("level.waits", level=2, names=[message("level.name", name="n3")])
@@ -76,7 +93,9 @@ FILE_SYSTEM = facts.FileSystem(
 CA = facts.Certificate("ca", "/var/lib/girginosvm/pki/ca.crt", 10, 3640)
 SERVER = facts.Certificate("server", "/var/lib/girginosvm/pki/server.pem", 10, 80)
 HYPERVISOR = facts.Hypervisor("9.0.0", "7.2.0", "kvm", "a guest ran")
-POOL = facts.PoolReport("default", 100 * GIB, 60 * GIB, 5, "")
+POOL = PoolReport("default", 100 * GIB, 60 * GIB, 5, "")
+NOW_MS, DAY_MS = 1_800_000_000_000, 86_400_000
+IPV6_ONLY = SimpleNamespace(name="six", gateway6="2001:db8::1", cidr="", dns="[]", node="")
 CONNECTIONS = "net.netfilter.nf_conntrack_max"
 HEALTHY = Facts(
     quorum=QUORUM,
@@ -85,24 +104,16 @@ HEALTHY = Facts(
     file_systems=(FILE_SYSTEM,),
     certificates=(CA, SERVER),
     cluster_key_days=10,
-    center_certificate=facts.CenterCertificate(60, False, False, (), ()),
-    portal_certificate=facts.PortalCertificate(60, False, ""),
     clock_offsets=(facts.ClockOffset("n2", 300, 520), facts.ClockOffset("n3", -900, 520)),
     hypervisor=HYPERVISOR,
     wrong_labels=(),
     shutdown_units=facts.ShutdownUnits(True, ("shutdown", "ignore")),
     orphan_domains=(),
-    pools=(POOL,),
-    replication=facts.Replication(2, ()),
-    failed_networks=(),
+    replication=facts.Replication(),
+    lacks_ipv6_name_server=True,
     kernel_tables=(KernelTable(CONNECTIONS, 1000, 1000, 799),),
     image_count=2,
     ports=(facts.Port(1996, "panel and API", is_listening=True), facts.Port(1995, "Raft", is_listening=True)),
-    running_operations=(facts.RunningOperation("op1", "vm.create", "web01", "building", 2),),
-    unreachable_nodes=(),
-    tokens_without_expiry=(),
-    recovery_key=facts.RecoveryKey(True),
-    late_policies=(),
     reconciler_errors=(),
     changed_settings=(),
     releases=facts.Releases({"n1": "0.1.0", "n2": "0.1.0"}, 1, NEWEST_LEVEL),
@@ -139,8 +150,18 @@ def server(**changes: Any) -> Changes:
     return {"certificates": (CA, msgspec.structs.replace(SERVER, **changes))}
 
 
-def center(**changes: Any) -> Changes:
-    return {"center_certificate": msgspec.structs.replace(HEALTHY.center_certificate, **changes)}
+def certificate(days_left: int, *, ends_soon: bool) -> SimpleNamespace:
+    valid_until_ms = NOW_MS + days_left * DAY_MS
+    return SimpleNamespace(valid_until_ms=valid_until_ms, ends_soon=lambda _: ends_soon, names=(), created_index=1)
+
+
+def center(days_left: int, *, ends_soon: bool = False) -> Changes:
+    return {"get_certificate": certificate(days_left, ends_soon=ends_soon)}
+
+
+def portal(days_left: int, *, ends_soon: bool = False, problem: str = "") -> Changes:
+    account = SimpleNamespace(problem=problem)
+    return {"get_order_plan": SimpleNamespace(certificate=certificate(days_left, ends_soon=ends_soon), account=account)}
 
 
 def ca(**changes: Any) -> Changes:
@@ -152,11 +173,11 @@ def hypervisor(**changes: Any) -> Changes:
 
 
 def replication(**changes: Any) -> Changes:
-    return {"replication": msgspec.structs.replace(facts.Replication(2, ()), **changes)}
+    return {"replication": msgspec.structs.replace(facts.Replication(), **changes)}
 
 
 def pool(**changes: Any) -> Changes:
-    return {"pools": (msgspec.structs.replace(POOL, **changes),)}
+    return {"reported_pools": (msgspec.structs.replace(POOL, **changes),)}
 
 
 def orphan(expected_node: str, *, is_running: bool = True) -> Changes:
@@ -169,7 +190,9 @@ def clock_offset(offset_ms: int) -> Changes:
 
 
 def operation(minutes: int) -> Changes:
-    return {"running_operations": (facts.RunningOperation("op1", "vm.create", "web01", "building", minutes),)}
+    return {
+        "running_operations": (RunningOperation("op1", "vm.create", "web01", "building", NOW_MS - minutes * 60_000),)
+    }
 
 
 # Changed facts, and the check, its state and a part of its text that they lead to.
@@ -213,17 +236,22 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     (file_system(free_inodes=99), "disk", "fail", "only 99 inodes are free"),
     (server(days_left=25), "certificate", "warn", "this node's certificate expires in 25 days and was not renewed"),
     (server(days_left=0), "certificate", "fail", "expired 0 days ago"),
-    ({"recovery_key": facts.RecoveryKey(False)}, "recovery key", "warn", "no copy"),
-    ({"recovery_key": facts.RecoveryKey(True, ("n4",))}, "recovery key", "warn", "n4"),
-    ({"old_keys": ("n4",), "old_keys_wait": ("n3",)}, "cluster key", "fail", "still accepted (n4)"),
+    ({"key_state": KeyState("k1", False)}, "recovery key", "warn", "no copy"),
+    ({"key_state": KeyState("k1", True, ("n4",))}, "recovery key", "warn", "n4"),
+    ({"old_keys": OldKeys(removed=("n4",), waits=("n3",))}, "cluster key", "fail", "still accepted (n4)"),
     (server(problem="no PEM"), "certificate", "fail", "this node's certificate cannot be read: no PEM"),
     (center(days_left=20, ends_soon=True), "center certificate", "warn", "centers expires in 20 days"),
     (center(days_left=-1, ends_soon=True), "center certificate", "fail", "expired 1 days ago: browsers no longer"),
-    (center(known_to=("n4",)), "center certificate", "warn", "private key of the centers' certificate: n4"),
-    (center(uncovered=("b.example",)), "center certificate", "warn", "not valid for b.example"),
-    (center(days_left=None, is_renewed=True, problem="no CA answers"), "center certificate", "warn", "no CA answers"),
-    ({"portal_certificate": facts.PortalCertificate(-1, True, "no CA")}, "portal certificate", "warn", "no CA"),
-    ({"portal_certificate": facts.PortalCertificate(9, True, "")}, "portal certificate", "warn", "been renewed"),
+    ({"removed_since": ("n4",)}, "center certificate", "warn", "private key of the centers' certificate: n4"),
+    ({"public_hosts": ("b.example",)}, "center certificate", "warn", "not valid for b.example"),
+    (
+        {"get_certificate": None, "get_account": SimpleNamespace(problem="no CA answers")},
+        "center certificate",
+        "warn",
+        "no CA answers",
+    ),
+    (portal(-1, ends_soon=True, problem="no CA"), "portal certificate", "warn", "no CA"),
+    (portal(9, ends_soon=True), "portal certificate", "warn", "been renewed"),
     (ca(days_left=60), "certificate", "warn", "the cluster's CA certificate expires in 60 days"),
     (ca(days_left=-3), "certificate", "fail", "the cluster's CA certificate expired 3 days ago"),
     (clock_offset(5_600), "clock", "warn", "the clock of n3 is 5 s ahead of this node's"),
@@ -255,18 +283,19 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
         "/srv/vms has the SELinux type var_t instead of virt_image_t",
     ),
     (
-        {"failed_networks": (facts.Network("lab", "eth7 exists, but is not a bridge"),)},
+        {"network_problems": (("lab", "eth7 exists, but is not a bridge"),)},
         "network",
         "fail",
         "network lab is not set up on this node: eth7 exists",
     ),
     ({"oversized_user_data": ("db", "web")}, "database", "warn", "it stays in use: db, web"),
-    ({"networks_without_dns": ("six",)}, "network", "warn", "network six has only IPv6"),
+    ({"all_networks": (IPV6_ONLY,)}, "network", "warn", "network six has only IPv6"),
     ({"nested_vlans": (("public", "bond0.10"),)}, "network", "warn", "inside of the host's own VLAN on bond0.10"),
     ({"leased_address": "192.0.2.11"}, "network", "warn", "the address 192.0.2.11 of this node is a DHCP lease"),
     ({"oversized_firewalls": (("db", 21_000), ("web", 36_009))}, "network", "warn", "db, web; the largest has 36,009"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),
     (replication(next_boot_problem="no module"), "replication", "warn", "after the next reboot"),
+    ({"names_of_separated_vms": ("web01",)}, "replication", "warn", "not known to be equal: web01"),
     (replication(separated=("web01",)), "replication", "warn", "not known to be equal: web01"),
     (pool(problem="/srv/vm is not mounted"), "pool", "fail", "pool default: /srv/vm is not mounted"),
     (pool(free_bytes=GIB - 1), "pool", "fail", "pool default is full"),
@@ -280,9 +309,9 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"missing_images": ("debian-12",)}, "images", "fail", "the file of 1 image is missing on this node: debian-12"),
     ({"ports": (facts.Port(1995, "Raft", is_listening=False),)}, "ports", "fail", "closed: 1995 (Raft)"),
     (operation(minutes=15), "operations", "warn", "vm.create of web01, running for 15 minutes: building"),
-    ({"unreachable_nodes": ("n3",)}, "nodes", "warn", "unreachable, or no report for more than three minutes: n3"),
+    ({"unresponsive_nodes": ("n3",)}, "nodes", "warn", "unreachable, or no report for more than three minutes: n3"),
     (
-        {"unreachable_nodes": ("n3",)} | third_member(vms=2),
+        {"unresponsive_nodes": ("n3",)} | third_member(vms=2),
         "nodes",
         "warn",
         "more than three minutes: n3; VMs there: 2 (n3). Their state is unknown. Only protected VMs are started on",
@@ -302,7 +331,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"late_policies": (("nightly", 0, True),)}, "backup policies", "warn", "no recent backup of the center"),
     ({"own_disk_policies": (("nightly", "usb"),)}, "backup policies", "warn", "destination usb is on a local disk"),
     (
-        {"failing_destinations": ((Message("nas is full"), "backup scan nas"),)},
+        {"failing_policy_destinations": (SimpleNamespace(said=Message("nas is full"), command="backup scan nas"),)},
         "backup policies",
         "warn",
         "nas is full",
@@ -315,8 +344,37 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
 ]
 
 
-def run(changes: Changes) -> list[Check]:
-    return checks.run_checks(msgspec.structs.replace(HEALTHY, **changes))
+# What the database of a healthy node has beyond an empty one, by the function that a check asks.
+HEALTHY_ROWS = {
+    **center(60),
+    **portal(60),
+    **pool(),
+    **operation(minutes=2),
+    "key_state": KeyState("k1", True),
+    "names_of_vms_with_copy": ("db", "web01"),
+    "late_policies": (),
+}
+ASKING = (
+    cluster_checks,
+    cluster_checks.certificates,
+    node_checks,
+    recovery_key_checks,
+    restore_checks,
+    backup_policy_checks,
+)
+
+
+def run(changes: Changes, *, is_routine: bool = False) -> list[Check]:
+    """Run all checks. A change is a field of ``Facts``, or the answer of a function that reads the database."""
+    of_host = {name: value for name, value in changes.items() if name in Facts.__struct_fields__}
+    with closing(Engine(level=1)) as engine, ExitStack() as patches:
+        for name, answer in (HEALTHY_ROWS | changes).items():
+            modules = [module for module in ASKING if hasattr(module, name) and name not in of_host]
+            assert modules or name in of_host, name
+            for module in modules:
+                patches.enter_context(patch.object(module, name, Mock(return_value=answer)))
+        found = msgspec.structs.replace(HEALTHY, **of_host)
+        return checks.run_checks(facts.Situation(engine.reader, "n1", NOW_MS, found, is_routine))
 
 
 def find_check(results: list[Check], name: str) -> Check:
@@ -331,9 +389,22 @@ def test_healthy_node_has_only_good_results_without_advice() -> None:
     assert {result.name for result in results} == {name for _, name, _, _ in PROBLEMS} - {"agent"} | {"cluster key"}
 
 
-def test_rehearsal_is_not_advised_to_lock_its_original_out() -> None:
-    changes = {"recovery_key": facts.RecoveryKey(True, ("n1",), False, True), "is_rehearsal": True}
+def test_rehearsal_is_not_advised_to_lock_its_original_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        key_state, "current_key", lambda _: SimpleNamespace(id="k1", confirmed_at_ms=1, created_index=1)
+    )
+    monkeypatch.setattr(key_state, "removed_since", lambda *_: ("n1",))
+    with closing(Engine()) as engine:
+        assert key_state.key_state(engine.reader).known_to == ("n1",)
+        monkeypatch.setattr(key_state, "is_rehearsal", lambda _: True)
+        changes = {"key_state": key_state.key_state(engine.reader), "removed_since": ("n1",), "is_rehearsal": True}
     assert [result.code for result in run(changes) if result.state != "ok"] == ["restore.rehearsal"]
+
+
+def test_routine_run_finds_failures_and_leaves_slow_warnings_out() -> None:
+    changes = pool(problem="not mounted") | operation(minutes=15) | {"oversized_firewalls": (("db", 21_000),)}
+    assert [result.name for result in run(changes) if result.state != "ok"] == ["pool", "network", "operations"]
+    assert [result.name for result in run(changes, is_routine=True) if result.state != "ok"] == ["pool"]
 
 
 def test_second_site_that_is_not_ready_gets_a_warning() -> None:
@@ -382,6 +453,7 @@ def test_value_just_within_limit_is_good(changes: Changes) -> None:
 
 def test_missing_facts_give_no_results() -> None:
     assert checks.run_checks(Facts()) == []
+    assert [result.code for result in checks.run_checks(Facts(cluster_key_days=3))] == ["key.age"]
     assert checks.worst_state([]) == "ok"
 
 

@@ -3,9 +3,8 @@
 import msgspec
 
 from girginosvm.core.host.probes import ProbePath
-from girginosvm.daemon.diagnostics.database_facts import replication_network_facts
 from girginosvm.features.cluster.node.commands import ReportNode
-from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.network.network.node_addresses import all_node_addresses
 from girginosvm.features.replication.liveness.watched_nodes import probe_paths
@@ -16,8 +15,8 @@ from tests.support.replica_records import create_members
 
 
 def check(engine, address):
-    facts = Facts(replication_network=replication_network_facts(engine.reader, FIRST, address))
-    return [(result.state, result.says) for result in check_replication_network(facts)]
+    situation = Situation(engine.reader, FIRST, engine.now_ms, Facts(replication_address=address))
+    return [(result.state, result.says) for result in check_replication_network(situation)]
 
 
 def test_missing_address_and_nodes_outside_the_network_are_named(engine):

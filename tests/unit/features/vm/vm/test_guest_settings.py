@@ -2,7 +2,9 @@
 
 import yaml
 
-from girginosvm.daemon.diagnostics.database_facts import read_tables
+from girginosvm.daemon.diagnostics.host_facts import compare_with_host
+from girginosvm.features.monitoring.diagnostics.facts import Situation
+from girginosvm.features.monitoring.diagnostics.node_checks import check_networks
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.vm.repair.cloud_init import SetUserData
 from girginosvm.features.vm.repair.network_reset import ResetNetwork
@@ -59,6 +61,12 @@ async def test_vm_whose_network_was_reset_by_0_2_0_keeps_that_seed_until_its_nex
 async def test_doctor_names_a_network_with_ipv6_only_whose_guests_get_no_name_server(harness, monkeypatch):
     harness.run(AddNetwork(name="six", bridge="br-a", kind="routed", cidr6="2001:db8:1::/64"))
     harness.run(AddNetwork(name="own", bridge="br-b", kind="routed", cidr6="2001:db8:2::/64", dns=("2001:db8::53",)))
-    assert (await read_tables(harness.context)).networks_without_dns == ()
+    assert await networks_without_dns(harness) == ()
     monkeypatch.setattr(harness.host.facts, "name_servers", lambda: ("192.0.2.53",))
-    assert (await read_tables(harness.context)).networks_without_dns == ("six",)
+    assert await networks_without_dns(harness) == ("six",)
+
+
+async def networks_without_dns(harness):
+    found, _ = await compare_with_host(harness.context)
+    results = await harness.context.read(lambda db: check_networks(Situation(db, harness.context.node, 0, found)))
+    return tuple(result.values["name"] for result in results if result.code == "network.no-dns")

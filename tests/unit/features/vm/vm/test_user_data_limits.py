@@ -9,7 +9,7 @@ import pytest
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.host.host_types import SeedSpec
-from girginosvm.daemon.diagnostics.database_facts import read_tables
+from girginosvm.daemon.diagnostics.host_facts import oversized_user_data
 from girginosvm.features.vm.vm.user_data import normalize_user_data
 from girginosvm.hypervisor.cloud_init_iso import seed_files
 from tests.support.feature_reconciler import ReconcilerHarness
@@ -51,7 +51,7 @@ async def test_doctor_names_stored_user_data_that_is_over_the_limit(engine, tmp_
         create_vm(engine, name, user_data=text)
     context = ReconcilerHarness(engine, tmp_path).context
     context.decrypt = str
-    assert (await read_tables(context)).oversized_user_data == ("aliases", "packed")
+    assert await oversized_user_data(context) == ("aliases", "packed")
 
 
 def test_deeply_nested_mime_message_is_refused():

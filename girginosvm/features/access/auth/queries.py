@@ -8,20 +8,18 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.features.access.auth import responses, service
 from girginosvm.features.access.auth.commands import UserRef, get_user
 from girginosvm.features.access.auth.records import (
-    Token,
     find_account,
     find_account_by_id,
     find_token,
     find_token_by_name,
 )
-from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.state.pagination import load_page
+from girginosvm.features.shared.answers import to_answer
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Record
 
 _USERS: Final = (
-    "SELECT id, created_index, email, role, must_change, disabled, created_at_ms, (SELECT count(*) FROM session "
-    "WHERE session.user = user.id AND expires_at_ms > {now:d}) AS sessions, "
+    "SELECT id, created_index, email, role, must_change AS must_change_password, disabled, created_at_ms, "
+    "(SELECT count(*) FROM session WHERE session.user = user.id AND expires_at_ms > {now:d}) AS sessions, "
     "EXISTS (SELECT 1 FROM second_factor f WHERE f.user = user.id AND confirmed) "
     "OR EXISTS (SELECT 1 FROM passkey p WHERE p.user = user.id) AS second_factor, "
     "ifnull((SELECT provider FROM external_user e WHERE e.user = user.id), '') AS provider FROM user"
@@ -33,36 +31,16 @@ _TOKENS: Final = (
 )
 
 
-class _ListedUser(Record, frozen=True, kw_only=True):
-    """A row of ``_USERS``."""
-
-    id: str
-    email: str
-    role: str
-    must_change: bool
-    disabled: bool
-    created_at_ms: int
-    sessions: int
-    second_factor: bool
-    provider: str
-
-
-class _ListedToken(Token, frozen=True, kw_only=True):
-    """A row of ``_TOKENS``."""
-
-    state: str
-
-
 @action("GET /v1/users", cli="user list", permission="user.read", summary="List users", response=responses.Users)
 class ListUsers(ListQuery, frozen=True, kw_only=True):
     """Includes locked users."""
 
     def fetch(self, reader: Reader) -> responses.Users:
         columns = {name: name for name in ("id", "email", "role", "disabled", "sessions", "second_factor", "provider")}
-        rows, next_cursor = load_page(
-            _ListedUser, reader, _USERS.format(now=reader.log_time_ms), {**columns, "created_at": "created_at_ms"}, self
+        rows, next_cursor = fetch_page(
+            reader, _USERS.format(now=reader.log_time_ms), {**columns, "created_at": "created_at_ms"}, self
         )
-        return responses.Users([_to_user(row) for row in rows], next_cursor, reader.applied_index)
+        return responses.Users([to_answer(responses.User, row) for row in rows], next_cursor, reader.applied_index)
 
 
 @action(
@@ -74,10 +52,8 @@ class ListTokens(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> responses.Tokens:
         columns = {name: name for name in ("id", "name", "role", "state", "created_by")}
         times = {"created_at": "created_at_ms", "expires_at": "expires_at_ms"}
-        rows, next_cursor = load_page(
-            _ListedToken, reader, _TOKENS.format(now=reader.log_time_ms), {**columns, **times}, self
-        )
-        return responses.Tokens([_to_token(row) for row in rows], next_cursor, reader.applied_index)
+        rows, next_cursor = fetch_page(reader, _TOKENS.format(now=reader.log_time_ms), {**columns, **times}, self)
+        return responses.Tokens([to_answer(responses.Token, row) for row in rows], next_cursor, reader.applied_index)
 
 
 @action("GET /v1/users/{user}", cli="user show", permission="user.read", summary="Show a user", response=responses.User)
@@ -89,8 +65,8 @@ class ShowUser(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> responses.User:
         sql = f"SELECT * FROM ({_USERS.format(now=reader.log_time_ms)}) WHERE id = ?"
-        (row,) = reader.load(_ListedUser, sql, (get_user(reader, self.user).id,))
-        return _to_user(row)
+        (row,) = reader.all(sql, (get_user(reader, self.user).id,))
+        return to_answer(responses.User, row)
 
 
 def resolve_user(reader: Reader, text: str) -> str | None:
@@ -103,30 +79,3 @@ def resolve_token(reader: Reader, text: str) -> str | None:
     """Return the ID of the token with this name or ID. The token itself is not accepted."""
     token = find_token(reader, text) or find_token_by_name(reader, text)
     return token.id if token else None
-
-
-def _to_user(row: _ListedUser) -> responses.User:
-    return responses.User(
-        id=row.id,
-        email=row.email,
-        role=row.role,
-        disabled=row.disabled,
-        must_change_password=row.must_change,
-        sessions=row.sessions,
-        second_factor=row.second_factor,
-        provider=row.provider,
-        created_at=rfc3339(row.created_at_ms),
-    )
-
-
-def _to_token(row: _ListedToken) -> responses.Token:
-    expires = row.expires_at_ms
-    return responses.Token(
-        id=row.id,
-        name=row.name,
-        role=row.role.value,
-        state=row.state,
-        created_by=row.created_by,
-        created_at=rfc3339(row.created_at_ms),
-        expires_at=rfc3339(expires) if expires is not None else None,
-    )

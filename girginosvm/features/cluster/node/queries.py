@@ -18,9 +18,11 @@ from girginosvm.features.cluster.node.processors import host_level, host_process
 from girginosvm.features.cluster.node.reserved_memory import RESERVED_SQL
 from girginosvm.features.cluster.node.responses import Cordon, Health, Node, Nodes
 from girginosvm.features.cluster.node.service import UNRESPONSIVE_SQL, stale_nodes
+from girginosvm.features.shared.answers import to_answer
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.state.pagination import load_page
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 
 _SQL: Final = f"""
 SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_bytes, ifnull(load.vcpus, 0) AS vcpus,
@@ -56,23 +58,6 @@ COLUMNS: Final = {
 _SHOWN_STATE: Final = re.compile(r"(\bstate\s*!?=\s*)unreachable\b", re.IGNORECASE)
 
 
-class _ListedNode(records.Node, frozen=True, kw_only=True):
-    """A row of ``_SQL``: a node with its state, load and release."""
-
-    state: str
-    domain: str
-    tags: str
-    replication_address: str
-    vms: int
-    vcpus: int
-    used_bytes: int
-    failover_bytes: int
-    overcommit_bytes: int
-    overcommit_percent: int
-    release: str
-    level: int
-
-
 def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
     """Return the cordons of these nodes, by node."""
     by_node: dict[str, list[Cordon]] = {node: [] for node in nodes}
@@ -84,43 +69,27 @@ def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
     return by_node
 
 
-def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
+def to_response(row: Row, cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
     """Return the REST answer for a node. ``heard`` is false if only its last known state is available."""
-    acceleration_message = decode_message(row.acceleration_reason, "acceleration")
-    return Node(
-        id=row.id,
-        name=row.name,
-        state=row.state,
+    acceleration_message = decode_message(row["acceleration_reason"], "acceleration")
+    return to_answer(
+        Node,
+        row,
         cordons=cordons,
-        domain=row.domain,
-        tags=tuple(sorted(msgspec.json.decode(row.tags))),
-        hostname=row.hostname,
-        cpus=row.cpus,
-        cpu_model=row.cpu_model,
+        tags=tuple(sorted(msgspec.json.decode(row["tags"]))),
         cpu_vendor=processor.vendor if processor else "",
         cpu_level=level_name(host_level(processor)) if processor else "",
-        memory_mb=row.memory_bytes // MIB,
-        memory_used_mb=row.used_bytes // MIB,
-        memory_reserve_mb=row.reserve_bytes // MIB,
-        memory_failover_mb=row.failover_bytes // MIB,
-        memory_overcommit_mb=row.overcommit_bytes // MIB,
-        overcommit_percent=row.overcommit_percent,
-        vcpus=row.vcpus,
-        vms=row.vms,
-        kernel=row.kernel,
-        os=row.os,
-        libvirt=row.libvirt,
-        qemu=row.qemu,
-        acceleration=row.acceleration,
-        acceleration_reason=acceleration_message.text if acceleration_message else row.acceleration_reason,
+        memory_mb=row["memory_bytes"] // MIB,
+        memory_used_mb=row["used_bytes"] // MIB,
+        memory_reserve_mb=row["reserve_bytes"] // MIB,
+        memory_failover_mb=row["failover_bytes"] // MIB,
+        memory_overcommit_mb=row["overcommit_bytes"] // MIB,
+        acceleration_reason=acceleration_message.text if acceleration_message else row["acceleration_reason"],
         acceleration_said=acceleration_message,
-        firmwares=msgspec.json.decode(row.firmwares),
-        addresses=msgspec.json.decode(row.addresses),
-        replication_address=row.replication_address,
-        release=row.release,
-        level=row.level,
+        firmwares=msgspec.json.decode(row["firmwares"]),
+        addresses=msgspec.json.decode(row["addresses"]),
         heard=heard,
-        seen_at=rfc3339(row.reported_at_ms),
+        seen_at=rfc3339(row["reported_at_ms"]),
     )
 
 
@@ -142,10 +111,11 @@ class ListNodes(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Nodes:
         stale = stale_nodes(reader)
         request = msgspec.structs.replace(self, filter=_SHOWN_STATE.sub(r"\1silent", self.filter))
-        rows, cursor = load_page(_ListedNode, reader, _SQL, COLUMNS, request, sql_params=(_json_list(stale),))
-        cordons = cordons_of(reader, *(row.id for row in rows))
+        rows, cursor = fetch_page(reader, _SQL, COLUMNS, request, sql_params=(_json_list(stale),))
+        cordons = cordons_of(reader, *(row["id"] for row in rows))
         items = [
-            to_response(row, cordons[row.id], host_processor(reader, row.id), heard=row.id not in stale) for row in rows
+            to_response(row, cordons[row["id"]], host_processor(reader, row["id"]), heard=row["id"] not in stale)
+            for row in rows
         ]
         return Nodes(items, cursor, reader.applied_index)
 
@@ -159,7 +129,7 @@ class ShowNode(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Node:
         stale = stale_nodes(reader)
-        row = reader.load_one(_ListedNode, f"SELECT * FROM ({_SQL}) WHERE id = ?", (_json_list(stale), self.node))
+        row = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (_json_list(stale), self.node))
         if row is None:
             raise NotFound("node-missing", phrase("node {node} does not exist", node=self.node))
         cordons = cordons_of(reader, self.node)[self.node]

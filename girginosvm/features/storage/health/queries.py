@@ -8,13 +8,14 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.texts.phrases import clauses
+from girginosvm.features.shared.answers import to_answer
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.health.findings import rule_of
 from girginosvm.features.storage.health.members import load_members
-from girginosvm.features.storage.health.records import StoredPart
 from girginosvm.features.storage.health.responses import PhysicalDisk, PhysicalDisks
-from girginosvm.state.pagination import load_page
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 
 # The parameter has the IDs of the unreachable nodes. What was wrong with their disks still counts.
 _SQL: Final = """
@@ -30,11 +31,6 @@ _COLUMNS: Final = {
 }
 
 
-class _ListedDisk(StoredPart, frozen=True, kw_only=True):
-    id: str
-    node_name: str
-
-
 @action(
     "GET /v1/storage/disks",
     cli="storage disk list --physical",
@@ -48,25 +44,20 @@ class ListPhysicalDisks(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> PhysicalDisks:
         stale = msgspec.json.encode([member.id for member in load_members(reader) if member.is_stale]).decode()
-        rows, cursor = load_page(_ListedDisk, reader, _SQL, _COLUMNS, self, sql_params=(stale,))
+        rows, cursor = fetch_page(reader, _SQL, _COLUMNS, self, sql_params=(stale,))
         return PhysicalDisks([_to_response(row) for row in rows], cursor, reader.applied_index)
 
 
-def _to_response(row: _ListedDisk) -> PhysicalDisk:
-    codes = row.findings.split()
+def _to_response(row: Row) -> PhysicalDisk:
+    codes = row["findings"].split()
     problem = clauses(rule_of(code).says for code in codes) if codes else None
-    return PhysicalDisk(
-        id=row.id,
-        node=row.node_name,
-        name=row.name,
-        state=row.state,
-        model=row.model,
-        serial=row.serial,
-        media=row.media,
-        size_bytes=row.size_bytes,
-        pools=row.pools.split(),
+    return to_answer(
+        PhysicalDisk,
+        row,
+        node=row["node_name"],
+        pools=row["pools"].split(),
         findings=codes,
         problem=problem.text if problem else "",
         problem_said=problem,
-        since=rfc3339(row.since_ms),
+        since=rfc3339(row["since_ms"]),
     )

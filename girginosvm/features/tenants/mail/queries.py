@@ -11,7 +11,7 @@ from girginosvm.core.texts.stored_messages import decode_message, decode_text
 from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.monitoring.alert_channel.records import find_channel
-from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.shared.answers import to_answer
 from girginosvm.features.tenants.mail import records
 from girginosvm.features.tenants.mail.responses import (
     CustomerMail,
@@ -20,9 +20,10 @@ from girginosvm.features.tenants.mail.responses import (
     MailLanguages,
     MailStatus,
 )
-from girginosvm.state.pagination import load_page
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
+from girginosvm.state.sqlite import Row
 
 _MAILS: Final = "SELECT *, (SELECT name FROM customer WHERE id = mail.customer) AS customer_name FROM mail"
 _COLUMNS: Final = {
@@ -30,10 +31,6 @@ _COLUMNS: Final = {
     "customer": "customer_name",
     "created_at": "created_index",
 }
-
-
-class _ListedMail(records.StoredMail, frozen=True, kw_only=True):
-    customer_name: str
 
 
 def describe_settings(db: Database) -> MailStatus:
@@ -99,23 +96,13 @@ class ListMails(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> CustomerMails:
         request = msgspec.structs.replace(self, sort=self.sort or "-created_at")
-        rows, cursor = load_page(_ListedMail, reader, _MAILS, _COLUMNS, request)
-        return CustomerMails([_to_answer(row) for row in rows], cursor)
+        rows, cursor = fetch_page(reader, _MAILS, _COLUMNS, request)
+        return CustomerMails([_to_mail(row) for row in rows], cursor)
 
 
-def _to_answer(row: _ListedMail) -> CustomerMail:
-    return CustomerMail(
-        id=row.id,
-        customer=row.customer_name,
-        kind=row.kind,
-        recipient=row.recipient,
-        state=row.state,
-        attempts=row.attempts,
-        created_at=rfc3339(row.created_at_ms),
-        ended_at=rfc3339(row.ended_at_ms) if row.ended_at_ms else None,
-        error=decode_text(row.error, ""),
-        error_said=decode_message(row.error, ""),
-    )
+def _to_mail(row: Row) -> CustomerMail:
+    error, said = decode_text(row["error"], ""), decode_message(row["error"], "")
+    return to_answer(CustomerMail, row, customer=row["customer_name"], error=error, error_said=said)
 
 
 @action(

@@ -9,20 +9,21 @@ from girginosvm.core.tenants import Tenant
 from girginosvm.features.access.auth.tokens import invalid_token
 from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.shared.answers import to_answer
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.tenant.fields import UserRef
 from girginosvm.features.tenants.tenant.records import (
-    TenantUser,
     find_user,
     get_user,
     has_second_factor,
 )
 from girginosvm.features.tenants.tenant.responses import TenantIdentity, TenantInfo, TenantList, TenantToken
-from girginosvm.state.pagination import load_page
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 
 _USERS: Final = (
-    "SELECT *, CASE WHEN is_locked THEN 'locked' WHEN password_hash <> '' THEN 'active' "
+    "SELECT *, signed_in_at_ms AS last_sign_in_ms, "
+    "CASE WHEN is_locked THEN 'locked' WHEN password_hash <> '' THEN 'active' "
     "WHEN EXISTS (SELECT 1 FROM tenant_link WHERE user = u.id "
     "AND kind = 'invitation' AND expires_at_ms > ?) THEN 'invited' ELSE 'no-password' END AS state, "
     "EXISTS (SELECT 1 FROM tenant_second_factor WHERE user = u.id AND is_confirmed) "
@@ -30,13 +31,6 @@ _USERS: Final = (
     "FROM tenant_user u WHERE customer = ?"
 )
 _COLUMNS: Final = {name: name for name in ("id", "email", "role", "state", "second_factor")}
-
-
-class _ListedUser(TenantUser, frozen=True, kw_only=True):
-    """A row of ``_USERS``."""
-
-    state: str
-    second_factor: bool
 
 
 @action(
@@ -76,26 +70,14 @@ class ShowTenant(Query, frozen=True, kw_only=True):
 
 def list_users(reader: Reader, customer: str, page: ListParameters) -> TenantList:
     """Return a page of the users of a customer."""
-    rows, cursor = load_page(_ListedUser, reader, _USERS, _COLUMNS, page, sql_params=(reader.log_time_ms, customer))
-    return TenantList([_to_info(row) for row in rows], cursor)
+    rows, cursor = fetch_page(reader, _USERS, _COLUMNS, page, sql_params=(reader.log_time_ms, customer))
+    return TenantList([to_answer(TenantInfo, row) for row in rows], cursor)
 
 
 def describe_user(reader: Reader, customer: str, text: str) -> TenantInfo:
     """Return the user of a customer who has this ID or e-mail address."""
     params = (reader.log_time_ms, customer, get_user(reader, customer, text).id)
-    return _to_info(reader.load(_ListedUser, f"{_USERS} AND id = ?", params)[0])
-
-
-def _to_info(row: _ListedUser) -> TenantInfo:
-    return TenantInfo(
-        id=row.id,
-        email=row.email,
-        role=row.role.value,
-        state=row.state,
-        second_factor=row.second_factor,
-        created_at=rfc3339(row.created_at_ms),
-        last_sign_in_at=rfc3339(row.signed_in_at_ms) if row.signed_in_at_ms else None,
-    )
+    return to_answer(TenantInfo, reader.all(f"{_USERS} AND id = ?", params)[0])
 
 
 def describe_identity(reader: Reader, tenant: Tenant, *, vm: str = "") -> TenantIdentity:

@@ -5,9 +5,9 @@ from typing import ClassVar, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
-from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.features.transfer.vm_export.records import ExportRef, ExportType, StoredExport, get_export
-from girginosvm.state.pagination import load_page
+from girginosvm.features.shared.answers import to_answer
+from girginosvm.features.transfer.vm_export.records import ExportRef, ExportType, get_export
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 
 _SQL: Final = """SELECT e.*, vm.name AS vm_name, node.name AS node_name FROM vm_export e
@@ -38,33 +38,15 @@ class VmExports(msgspec.Struct, frozen=True):
     applied_index: int
 
 
-class _ListedExport(StoredExport, frozen=True, kw_only=True):
-    vm_name: str
-    node_name: str
-
-
-def _to_response(row: _ListedExport) -> VmExport:
-    return VmExport(
-        id=row.id,
-        vm=row.vm,
-        vm_name=row.vm_name,
-        node=row.node_name,
-        type=row.type,
-        file=row.file,
-        size_bytes=row.size_bytes,
-        consistency=row.consistency,
-        created_at=rfc3339(row.created_at_ms),
-        expires_at=rfc3339(row.expires_at_ms),
-    )
-
-
 @action("GET /v1/exports", cli="export list", permission="vm.read", summary="List exports of VMs", response=VmExports)
 class ListExports(ListQuery, frozen=True, kw_only=True):
     """Only complete exports are listed. `operation list` shows the exports that are in progress."""
 
     def fetch(self, reader: Reader) -> VmExports:
-        rows, cursor = load_page(_ListedExport, reader, _SQL, _COLUMNS, self)
-        return VmExports([_to_response(row) for row in rows], cursor, reader.applied_index)
+        rows, cursor = fetch_page(reader, _SQL, _COLUMNS, self)
+        return VmExports(
+            [to_answer(VmExport, row, node=row["node_name"]) for row in rows], cursor, reader.applied_index
+        )
 
 
 @action(
@@ -77,9 +59,9 @@ class ShowExport(Query, frozen=True, kw_only=True):
     export: ExportRef
 
     def fetch(self, reader: Reader) -> VmExport:
-        row = reader.load_one(_ListedExport, f"{_SQL} WHERE e.id = ?", (get_export(reader, self.export).id,))
+        row = reader.one(f"{_SQL} WHERE e.id = ?", (get_export(reader, self.export).id,))
         assert row is not None
-        return _to_response(row)
+        return to_answer(VmExport, row, node=row["node_name"])
 
 
 @action(

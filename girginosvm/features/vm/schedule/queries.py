@@ -6,16 +6,16 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import VmRef, field
+from girginosvm.features.shared.answers import to_answer
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.schedule.records import StoredSchedule
 from girginosvm.features.vm.schedule.service import schedules_of
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Record, to_record
 
 # A VM without a schedule has one row, with its own ID. The parameter is the action that `--without` names.
 _OF_ALL_VMS: Final = """SELECT ifnull(s.id, vm.id) AS id, ifnull(s.created_index, vm.created_index) AS created_index,
-  vm.id AS vm, vm.name AS vm_name, vm.project, ifnull(s.id, '') AS schedule, s.next_ms, nullif(s.last_ms, 0) AS last_ms,
+  vm.id AS vm_id, vm.name AS vm, vm.project, ifnull(s.id, '') AS schedule, s.next_ms, nullif(s.last_ms, 0) AS last_ms,
   ifnull(substr(s.what, 1, instr(s.what || ' ', ' ') - 1), '') AS action,
   ifnull(substr(s.what, instr(s.what || ' ', ' ') + 1), '') AS depth, ifnull(s.cron, '') AS cron,
   ifnull(s.keep, 0) AS keep, coalesce((SELECT state FROM operation WHERE id = s.operation), s.result, '') AS last_result
@@ -23,8 +23,8 @@ _OF_ALL_VMS: Final = """SELECT ifnull(s.id, vm.id) AS id, ifnull(s.created_index
   WHERE ?1 = '' OR NOT EXISTS (SELECT 1 FROM schedule o WHERE o.vm = vm.id AND o.what || ' ' LIKE ?1 || ' %')"""
 _COLUMNS: Final = {name: name for name in ("project", "action", "depth", "cron", "keep", "last_result")} | {
     "id": "schedule",
-    "vm": "vm_name",
-    "vm_id": "vm",
+    "vm": "vm",
+    "vm_id": "vm_id",
     "next_at": "next_ms",
     "last_at": "last_ms",
 }
@@ -74,20 +74,6 @@ class SchedulesOfVms(msgspec.Struct, frozen=True):
     items: list[ScheduleOfVm]
     next: str
     applied_index: int
-
-
-class _ListedSchedule(Record, frozen=True, kw_only=True):
-    schedule: str
-    vm: str
-    vm_name: str
-    project: str
-    action: str
-    depth: str
-    cron: str
-    keep: int
-    next_ms: int | None
-    last_ms: int | None
-    last_result: str
 
 
 def find_id(reader: Reader, text: str) -> str | None:
@@ -149,21 +135,5 @@ class ListAllSchedules(ListQuery, frozen=True, kw_only=True):
         rows, cursor = fetch_page(
             reader, _OF_ALL_VMS, _COLUMNS, request, indexed_fields=frozenset({"vm"}), sql_params=(self.without or "",)
         )
-        items = [_to_listed_response(to_record(_ListedSchedule, row)) for row in rows]
+        items = [to_answer(ScheduleOfVm, row, id=row["schedule"]) for row in rows]
         return SchedulesOfVms(items, cursor, reader.applied_index)
-
-
-def _to_listed_response(row: _ListedSchedule) -> ScheduleOfVm:
-    return ScheduleOfVm(
-        id=row.schedule,
-        vm=row.vm_name,
-        vm_id=row.vm,
-        project=row.project,
-        action=row.action,
-        depth=row.depth,
-        cron=row.cron,
-        keep=row.keep,
-        next_at=rfc3339(row.next_ms) if row.next_ms else None,
-        last_at=rfc3339(row.last_ms) if row.last_ms else None,
-        last_result=row.last_result,
-    )

@@ -140,8 +140,9 @@ def test_page_leads_to_a_failover_without_a_shell_on_a_host(
         if line == "girginosvm backup key show":
             (reader.home / "recovery.key").write_text(re.findall(r"AGE-SECRET-KEY-\w+", done.stdout)[0])
         elif line.startswith("girginosvm vm create "):
-            assert "backed up nightly, SSH open." in done.stderr
-            assert storage == "local" or "in pool vms, on network public, protected, backed up" in done.stderr
+            (promised,) = re.findall(r"^> On h1, (.*)", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
+            # The VM may have its standby node before the answer is written.
+            assert promised in done.stderr or promised.replace(" as soon as it has a standby node", "") in done.stderr
             first.wait_for("/v1/vms/web01", lambda vm: vm["protection"]["state"] == "protected")
         elif line == "girginosvm backup policy run nightly":
             first.wait_for("/v1/vm-backups", lambda page: [row["state"] for row in page["items"]] == ["complete"])

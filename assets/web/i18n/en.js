@@ -1247,7 +1247,7 @@ export default {
   "hint.nic_model": "virtio is faster. e1000e needs no extra driver.",
   "hint.second_iso": "For drivers. A new Windows VM gets the image virtio-win, if it exists.",
   "hint.iso": "In the VM's CD drive. Upload one on the Images page.",
-  "hint.boot": "What the firmware tries first.",
+  "hint.boot": "Device that the firmware tries to boot from first.",
   "hint.new-firmware": "The system on the disk must be able to boot with it.",
   "hint.new-secure-boot": "Needs UEFI. A change resets the UEFI variables, such as boot entries.",
   "hint.disk_iops": "For each disk. Empty: no limit.",

@@ -64,7 +64,7 @@ def preview_creation(invocation: Invocation, client: Client, console: Console) -
         reasons = "; ".join(f"{reason['node']} {reason['text']}".strip() for reason in preview["reasons"])
         raise error_from_response(409, {"code": preview["code"], "detail": f"no node can take the VM: {reasons}"})
     if "summary" in preview and not preview["summary"]["networks"]:
-        detail = "the request names no network, and there is no default network"
+        detail = "no network was given, and there is no default network"
         raise error_from_response(404, {"code": "network-missing", "detail": detail, "hint": "add --network NAME"})
     return _print_dry_run(preview.get("summary") or {"says": f"On {preview['node']}."}, invocation, console)
 

@@ -77,7 +77,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     ] = ""
     firewall: Annotated[
         Literal["auto", "open", "web", "db", "ssh-only", "locked"],
-        field("Preset of the firewall; auto: the default, or else that of the network."),
+        field("Preset of the firewall; auto: the default preset, or else the preset of the network."),
     ] = "auto"
     protect: Annotated[bool | None, field("Restart the VM on another node if its host fails.")] = None
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"

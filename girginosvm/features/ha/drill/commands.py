@@ -28,7 +28,7 @@ _Drill = Annotated[int, field("Index of the log entry that has begun the drill."
     "POST /v1/vms/{vm}/drills",
     cli="ha test",
     permission="ha.change",
-    summary="Run a drill of a prepared VM now, and record its result",
+    summary="Run a failover drill of a VM now, and record its result",
     audit="run a drill of VM {vm}",
     response=OperationStarted,
     status=202,
@@ -81,7 +81,7 @@ class BeginComparison(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class MoveForDrill(Command, frozen=True, kw_only=True):
-    """Sent by the VM's node. The VM returns as it does after a maintenance, also if the drill ends before."""
+    """Sent by the VM's node. The VM returns as it does after maintenance, even if the drill ends first."""
 
     vm: _Vm
     node: _Node

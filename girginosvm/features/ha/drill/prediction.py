@@ -104,7 +104,7 @@ class Predictor:
             why = phrase("it keeps running, and another node replaces {standby} if one fits", standby=row.standby_name)
             return _outcome(row, "loses-standby", why)
         if row.id in self._shared and row.protected:
-            why = phrase("its network is closed until {standby} or a quorum is back", standby=row.standby_name)
+            why = phrase("it has no network until {standby} or a quorum is back", standby=row.standby_name)
             return _outcome(row, "hangs", why)
         if row.protected and not has_quorum:
             return _outcome(row, "hangs", message("ha.waits-for-quorum", standby=row.standby_name))

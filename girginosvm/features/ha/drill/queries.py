@@ -81,8 +81,9 @@ def _reserve_warnings(reader: Reader) -> list[Message]:
     examples=("girginosvm ha what-if node1", "girginosvm ha what-if --domain rack1"),
 )
 class DrillOutage(Query, frozen=True, kw_only=True):
-    """Changes nothing. It says whether the quorum holds, and for each VM where and when it runs again, why it stays
-    off, or that it loses its standby node. Without a node or a domain, it shows the worst failure."""
+    """Changes nothing. Shows whether the cluster would keep its quorum. For each VM, it shows where and when the VM
+    would run again, why it would stay off, or that it would lose its standby node. Without a node or a domain, it shows
+    the worst failure."""
 
     computes_long = True
     node: Annotated[str, field("Node that fails.", resource="node", max_length=253)] = ""
@@ -116,8 +117,8 @@ class DrillOutage(Query, frozen=True, kw_only=True):
     response=Outages,
 )
 class ListOutages(Query, frozen=True, kw_only=True):
-    """A lost quorum is the worst, then the most VMs that stay down, then the most that restart. `ha what-if --node` and
-    `ha what-if --domain` name the VMs."""
+    """Failures that lose the quorum come first, then those with the most VMs that stay down, then those with the most
+    restarts. `ha what-if --node` and `ha what-if --domain` name the VMs."""
 
     computes_long = True
 

@@ -62,15 +62,15 @@ FailoverOnly = Annotated[
     examples=("girginosvm ha protect web01", "girginosvm ha protect web01 --node node2"),
 )
 class PrepareVm(Command, frozen=True, kw_only=True):
-    """Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by
-    itself after `ha arm`, otherwise with `vm recover --from-replica`. A running VM keeps running meanwhile, and pauses
-    for a moment at the end.
+    """Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the second node:
+    automatically after `ha arm`, otherwise with `vm recover --from-replica`. A running VM keeps running meanwhile, and
+    pauses for a moment at the end.
 
     For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any
-    if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old
-    one is deleted only then.
+    suitable node if the standby node is unreachable or was removed. The VM is not protected until that copy is up to
+    date. The old copy is deleted only then.
 
-    A VM on Ceph or NFS needs no copy. It gets a standby node at once, which the cluster replaces when that fails.
+    A VM on Ceph or NFS needs no copy. It gets a standby node at once, and gets another one if the standby node fails.
 
     The command is refused if no node fits now. `vm set VM --protect` waits for a node instead."""
 
@@ -190,7 +190,7 @@ def start_new_copy(tx: Tx, row: Vm, second: str, *, secret: str, event: str) -> 
     "DELETE /v1/vms/{vm}/replicas",
     cli="ha unprepare",
     permission="ha.prepare",
-    summary="Keep the disks of a VM on its node only",
+    summary="End the protection of a VM, and delete its second copy",
     audit="end the replication of VM {vm}",
     response=OperationStarted,
     status=202,
@@ -221,7 +221,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/replicas/promote",
     cli="drbd promote",
     permission="ha.promote",
-    summary="Run a VM on the other node that has its disks, because its own has failed",
+    summary="Start a VM on its standby node after its own node has failed",
     audit="take VM {vm} over from its failed node",
     response=OperationStarted,
     status=202,
@@ -239,8 +239,9 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
     force: Annotated[
         bool,
         field(
-            "Use the copy even if it is outdated or incomplete; later writes of the VM are then lost. "
-            "Also takes a protected VM, with all its writes, from an unreachable node whose host is still on."
+            "Use the copy even if it is outdated or incomplete; later writes of the VM are then lost. This "
+            "option also takes over a protected VM, without losing writes, from an unreachable node whose host "
+            "is still on."
         ),
     ] = False
 
@@ -355,10 +356,11 @@ def state_of_copy(tx: Reader | Tx, vm: str, node: str) -> str:
     examples=("girginosvm ha repair", "girginosvm ha repair web01 --discard node1"),
 )
 class RecoverReplicas(Command, frozen=True, kw_only=True):
-    """Run it after the repair of a disk whose copy DRBD has detached. Nodes connect by themselves after a failure or a
-    reboot. Only if both copies were written separately (a split brain), you have to decide which one is overwritten;
-    `ha status --replicas` shows what each of them has. Copies that are connected and up to date stay as they are. The
-    answer is the number of replicated VMs whose nodes were asked; `ha status --replicas` shows the result."""
+    """Run this command after you have repaired a disk whose copy DRBD has detached. Nodes connect by themselves after a
+    failure or a reboot. If both copies were written separately (a split brain), you have to decide which copy is
+    overwritten; `ha status --replicas` shows what each of them has. Copies that are connected and up to date stay as
+    they are. The answer is the number of replicated VMs whose nodes were asked; `ha status --replicas` shows the
+    result."""
 
     vm: Annotated[str, field("VM; empty: all.", resource="vm", max_length=127)] = ""
     discard: Annotated[
@@ -368,8 +370,9 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
     force: Annotated[
         bool,
         field(
-            "If the VM waits for its other copy, after an error of its own one or after a boot, use its own one all "
-            "the same: the VM must be stopped, and later writes are lost. No effect otherwise.",
+            "Use the copy on the VM's own node although the VM waits for the other copy, after a disk error or a "
+            "boot. The VM must be stopped, and newer writes on the other copy are lost. No effect if the VM does "
+            "not wait.",
             since=2,
         ),
     ] = False
@@ -410,7 +413,7 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
         if observed and observed.state in ("running", "paused"):
             raise SafetyCheckFailed(
                 "replica-in-use",
-                phrase("VM {name} cannot go back to older data while it has a guest", name=row.name),
+                phrase("VM {name} must be powered off before it can go back to older data", name=row.name),
                 hint=f"girginosvm vm stop {row.name} --force",
             )
         protections.end_protection(tx, self.vm)

@@ -52,8 +52,15 @@ class DecideFailover(Command, frozen=True, kw_only=True):
     epoch: Annotated[int, field("Epoch of the replicated disks before the node looked at its copy.", ge=0)]
     disk: Annotated[str, field("State of its copy.", max_length=16)]
     connected: Annotated[bool, field("The copies are connected.")]
-    lease_left_ms: Annotated[int, field("How long its last grant counts; negative afterwards.", ge=-(2**48), le=2**48)]
-    rule: Annotated[Rule, field("The rule by which it takes the VM's node for failed, if any.", since=2)] = ""
+    lease_left_ms: Annotated[
+        int,
+        field(
+            "Remaining time of the last lease that it granted; negative after the lease has expired.",
+            ge=-(2**48),
+            le=2**48,
+        ),
+    ]
+    rule: Annotated[Rule, field("The rule by which it considers the VM's node failed, if any.", since=2)] = ""
     silent_ms: Annotated[int, field("How long that node has answered no probe.", ge=0, le=2**48, since=2)] = 0
 
     def needs_version(self) -> int:

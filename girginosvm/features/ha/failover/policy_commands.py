@@ -48,32 +48,32 @@ class ArmedPolicy(Policy, frozen=True, kw_only=True):
     examples=("girginosvm ha arm", "girginosvm ha arm --dead-after 5s"),
 )
 class ArmHa(Command, frozen=True, kw_only=True):
-    """When a host fails, its prepared VMs (`ha protect`) start on their standby node, whether their disks are
+    """When a host fails, its protected VMs (`ha protect`) start on their standby node, whether their disks are
     replicated or on Ceph or NFS. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes,
     of which one can be a witness.
 
     The VMs start within seconds of the failure, on NFS only after the server's lease time, and their guests then have
-    to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host
-    that is cut off for a second has its VMs restarted. The cluster waits longer for a day after each such gap;
-    this command ends that."""
+    to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host that
+    is cut off for a second has its VMs restarted. For a day after each such gap, the cluster waits longer before a
+    failover; this command returns to the configured time."""
 
     dead_after: Annotated[
         str,
         field(
-            "The silence after which a host counts as failed: from 500ms to stale_after, or off to wait for "
-            "stale_after. At first it is 800ms. Without this option it stays as it is.",
+            "How long a host may be silent before it counts as failed: from 500ms to stale_after, or off to wait "
+            "for stale_after. Initially 800ms. Without this option, the setting does not change.",
             max_length=32,
             since=2,
         ),
     ] = ""
     reserve: Annotated[
-        Scope | None, field(f"{SCOPE_HELP} At first it is node. Without this option it stays as it is.", since=2)
+        Scope | None, field(f"{SCOPE_HELP} Initially node. Without this option, the setting does not change.", since=2)
     ] = None
     replace_after: Annotated[
         str,
         field(
-            "How long a standby node may be unreachable until its VMs get new copies on other nodes: from 1m to 30d, "
-            "or off. At first it is 30m. Without this option it stays as it is.",
+            "How long a standby node may be unreachable until its VMs get new copies on other nodes: from 1m to "
+            "30d, or off. Initially 30m. Without this option, the setting does not change.",
             max_length=32,
             since=2,
         ),
@@ -152,7 +152,8 @@ class DisarmHa(Command, frozen=True, kw_only=True):
     levels=(2,),
 )
 class ReportHaSettings(Command, frozen=True, kw_only=True):
-    """Those that have changed since its last report become the cluster's. So a restart does not undo `ha arm`."""
+    """Settings that have changed since the node's last report become the settings of the cluster. So a restart does not
+    undo `ha arm`."""
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     policy: Annotated[Policy, field("Its settings.")]
@@ -230,7 +231,7 @@ class ResumeFailover(Command, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/ha/unflap",
     cli="ha unflap",
     permission="ha.change",
-    summary="End the hold of a VM that has failed over or was reset too often",
+    summary="Allow failovers and resets again for a VM that had too many of them",
     audit="end the hold of VM {vm}",
     response=VmFailoverSettings,
     levels=(2,),

@@ -289,7 +289,7 @@ def _recorded_decision(row: StoredDecision) -> responses.RecordedDecision:
 )
 class ListProtections(ListQuery, frozen=True, kw_only=True):
     """For each VM that would not be taken over now, it says why. A terminal shows all VMs, the unprotected first.
-    Without --all, a pipe and JSON have only the VMs that have a standby node."""
+    Without --all, piped and JSON output contain only the VMs that have a standby node."""
 
     all: Annotated[bool, field("Also list the VMs without a standby node, the unprotected first.")] = False
 
@@ -351,7 +351,7 @@ class DrillFailover(Query, frozen=True, kw_only=True):
     response=responses.Explanation,
 )
 class ExplainFailover(Query, frozen=True, kw_only=True):
-    """The decision at this moment with all facts behind it, and the last recorded one."""
+    """Shows what the cluster would decide now, with all facts behind that decision, and the last recorded decision."""
 
     vm: VmRef
 
@@ -387,7 +387,8 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
     examples=("girginosvm ha status --history --limit 200", "girginosvm ha status --history --filter vm=web01 -f yaml"),
 )
 class ListDecisions(ListQuery, frozen=True, kw_only=True):
-    """Also the decisions to do nothing. JSON and YAML have facts and timelines. The last 10,000 are kept."""
+    """Includes the decisions to do nothing. JSON and YAML output also contain the facts and timelines. The last 10,000
+    are kept."""
 
     def fetch(self, reader: Reader) -> responses.RecordedDecisions:
         request = msgspec.structs.replace(self, sort=self.sort or "-id")

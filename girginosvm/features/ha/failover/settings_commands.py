@@ -45,11 +45,11 @@ class VmHaSettings(VmFailoverSettings, frozen=True):
 )
 class ChangeHaSettings(Command, frozen=True, kw_only=True):
     """Settings that are not given stay as they are. If the standby node lacks the memory for all VMs of a failed host,
-    those with a lower priority stay off. `--probe` and `--watchdog` are for any VM, also without `ha protect` and
-    `ha arm`."""
+    those with a lower priority stay off. `--probe` and `--watchdog` work for any VM, even without `ha protect` and `ha
+    arm`."""
 
     vm: VmRef
-    priority: Annotated[int, field("Higher numbers start first; VMs begin with 0.", ge=0, le=1000)] | None = None
+    priority: Annotated[int, field("VMs with higher numbers start first; initially 0.", ge=0, le=1000)] | None = None
     failback: Annotated[
         bool | None,
         field("After a failover, migrate the VM back when it has been protected again for 10 minutes.", since=2),
@@ -59,7 +59,8 @@ class ChangeHaSettings(Command, frozen=True, kw_only=True):
         field("tcp:PORT, agent or off. Reset the VM after a minute without any sign of life.", since=2),
     ] = None
     watchdog: Annotated[
-        bool | None, field("A watchdog device for a service in the guest, from the VM's next start on.", since=2)
+        bool | None,
+        field("Give the VM a watchdog device at its next start. A service in the guest has to use it.", since=2),
     ] = None
 
     def validate(self) -> None:

@@ -30,16 +30,16 @@ class FailbackStarted(msgspec.Struct, frozen=True):
     "POST /v1/nodes/{node}/failback",
     cli="ha failback",
     permission="ha.change",
-    summary="Migrate VMs back to the node that they have failed over from",
+    summary="Migrate VMs back to their original node after a failover",
     audit="let the former VMs of node {node} return",
     response=FailbackStarted,
     levels=(3,),
     examples=("girginosvm ha failback node1",),
 )
 class FailBack(Command, frozen=True, kw_only=True):
-    """They keep running, and move a few at a time, each when its copy on the node is up to date and the node can take
-    it. `node maintenance status` shows those that are still away, and why. `ha status -f yaml` has the former node of
-    each VM."""
+    """The VMs keep running, and move a few at a time, each when its copy on the node is up to date and the node can
+    take it. `node maintenance status` shows those that are still away, and why. `ha status -f yaml` has the former node
+    of each VM."""
 
     node: Annotated[NameOrId, field("The node that had failed.", resource="node")]
 
@@ -93,7 +93,7 @@ class EndFailback(Command, frozen=True, kw_only=True):
     vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     epoch: Annotated[int, field("Epoch of the replicated disks when the node has decided.", ge=0)]
-    why: Annotated[Message, field("What keeps the VM away.")]
+    why: Annotated[Message, field("Why the VM cannot return.")]
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)

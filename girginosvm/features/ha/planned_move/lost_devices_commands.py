@@ -56,7 +56,7 @@ class ReportLostUplinks(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class MoveAfterLostDevice(Command, frozen=True, kw_only=True):
-    """Sent by the VM's node when the loss has lasted for a while. The move counts as a failover, also if it fails."""
+    """Sent by the VM's node when the loss has lasted for a while. The move counts as a failover, even if it fails."""
 
     vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
     node: Node

@@ -23,7 +23,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     starts_without_quorum=True,  # a node offers its VMs only while it has no leader
     event_messages={
-        "node.uplink-lost": "the network card below bridge {bridge} of node {name} has no link",
+        "node.uplink-lost": "the network card of bridge {bridge} of node {name} has no link",
         "node.uplink-back": "bridge {bridge} of node {name} no longer lacks its link",
         "vm.device-lost": "VM {name} leaves its node: {why}",
     },

@@ -26,7 +26,7 @@ from girginosvm.state.tx import Tx
 @action(
     "POST /v1/vms/{vm}/replicas/replace",
     permission="ha.report",
-    summary="Give a VM a new copy of its disks, because its standby node stays away",
+    summary="Give a VM a new copy of its disks, because its standby node remains unreachable",
     audit="replace the lost copy of VM {vm}",
     response=dict[str, str],
     levels=(3, 4),

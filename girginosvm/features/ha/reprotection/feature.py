@@ -26,10 +26,12 @@ MANIFEST: Final = Feature(
     before_command=wish_commands.give_way,
     event_messages={
         "vm.protection-waits": "VM {name} is not protected yet, and gets a standby node as soon as possible: {why}",
-        "vm.protection-ends": "the protection of VM {name} ends, as its setting says",
+        "vm.protection-ends": "the protection of VM {name} ends, because it was switched off",
         "vm.protection-stays": "VM {name} keeps its standby node for now: {why}",
         "vm.protection-withdrawn": "VM {name} no longer waits for a standby node",
-        "vm.copy-lost": "the standby node of VM {name} has been away for too long; its copies are now on {nodes}",
+        "vm.copy-lost": (
+            "the standby node of VM {name} has been unreachable for too long; the VM's copies are now on {nodes}"
+        ),
         "vm.replacement-held": "VM {name} has been without its second copy for too long, and gets no new one: {why}",
     },
 )

@@ -28,7 +28,7 @@ from girginosvm.state.tx import Tx
     "POST /v1/vms/{vm}/ha/promote",
     cli="ha promote",
     permission="ha.promote",
-    summary="Run a prepared VM on another node, because its own has failed",
+    summary="Fail a VM over by hand after its node has failed",
     audit="take VM {vm} over from its failed node",
     response=OperationStarted,
     status=202,
@@ -39,12 +39,16 @@ from girginosvm.state.tx import Tx
 )
 class PromoteVm(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from the VM's networks. Otherwise two hosts can answer for its
-    addresses. On a shared pool the VM has all its writes, and starts when the old host can no longer write there. With
-    replicated disks this is `vm recover --from-replica`. A VM that was stopped stays off."""
+    addresses. On a shared pool the VM has all its writes, and starts when the old host can no longer write there. For a
+    VM with replicated disks, this command is the same as `vm recover --from-replica`. A VM that was stopped stays
+    off."""
 
     vm: VmRef
     node: Annotated[
-        str, field("Its new node; empty: its standby node, or else any that fits.", resource="node", max_length=253)
+        str,
+        field(
+            "New node of the VM; empty: its standby node, or else any suitable node.", resource="node", max_length=253
+        ),
     ] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:

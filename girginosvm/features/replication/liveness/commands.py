@@ -77,7 +77,7 @@ class ReportNetworkGap(Command, frozen=True, kw_only=True):
 @action(
     "POST /v1/ha/gaps/forget",
     permission="ha.report",
-    summary="Forget the gaps in the network that are older than 24 hours, or were a boot",
+    summary="Forget network gaps that are older than 24 hours or were caused by a reboot",
     audit="forget old gaps in the network",
     response=dict[str, int],
     levels=(3,),

@@ -37,8 +37,8 @@ def next_failure(before: Failure | None, *, is_full: bool) -> Failure:
 def describe_doubt(vm_name: str) -> HostError:
     """Return why a VM does not start from a copy that was attached again, but not compared with the other one."""
     detail = phrase(
-        "the copy has had an error and may lack writes, so the VM waits for the other one; "
-        "if that is lost for good: girginosvm ha repair {vm} --force",
+        "this copy had an error and may lack writes, so the VM waits for the other copy; if the other copy "
+        "is permanently lost, run: girginosvm ha repair {vm} --force",
         vm=vm_name,
     )
     return HostError("replica-detached", detail)
@@ -48,8 +48,8 @@ def describe_wait_for_last_write(vm_name: str, *, has_moved: bool) -> HostError:
     """Return why a VM waits without a time limit after a boot."""
     if has_moved:
         detail = phrase(
-            "the host went off just as it got the VM, so its copy may lack the last write; the VM waits until the "
-            "copies are connected; to start without that write: girginosvm ha repair {vm} --force",
+            "the host went down just as the VM moved to it, so its copy may lack the last write; the VM waits "
+            "until the copies are connected; to start without that write: girginosvm ha repair {vm} --force",
             vm=vm_name,
         )
     else:
@@ -65,9 +65,9 @@ def describe_boot_wait(vm_name: str, seconds: int, *, may_lose_write: bool) -> H
     """Return why a VM does not start at once after a boot without the standby node."""
     if may_lose_write:
         warning = phrase(
-            "the host went off just as it got the VM, so its copy may lack the last write; the VM waits up to "
-            "{seconds} s for the other host, and then starts without that write; to wait longer: "
-            "girginosvm cluster safeguard set last-write --enabled",
+            "the host went down just as the VM moved to it, so its copy may lack the last write; the VM waits up "
+            "to {seconds} s for the other host, and then starts without that write; to wait longer: girginosvm "
+            "cluster safeguard set last-write --enabled",
             seconds=seconds,
         )
         return HostError("replica-not-ready", warning)
@@ -84,9 +84,11 @@ def describe_failure(failure: Failure, vm_name: str) -> HostError:
     """Return the problem that a node reports about its detached copy."""
     if failure is Failure.ERROR:
         detail = phrase(
-            "the copy was detached after an error of its disk; repair that, then run: girginosvm ha repair {vm}",
+            "the copy was detached after a disk error; repair the disk, then run: girginosvm ha repair {vm}",
             vm=vm_name,
         )
         return HostError("replica-detached", detail)
-    detail = phrase("the copy was detached because its storage pool is full; it returns when there is free space")
+    detail = phrase(
+        "the copy was detached because its storage pool is full; it is attached again when there is free space"
+    )
     return HostError("disk-full", detail)

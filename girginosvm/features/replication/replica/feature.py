@@ -101,9 +101,13 @@ MANIFEST: Final = Feature(
         "vm.standby-copy-retained": "the storage of VM {name} on {node} may have failed as its replication ended, so "
         "the copy on {other} becomes a retained disk",
         "vm.new-copy-given-up": "the new copy of VM {name} on {node} was given up; its disks stay on {nodes}: {why}",
-        "vm.old-copy-restored": "the replacement of the copy of VM {name} on {node} was taken back: the VM needs it",
-        "vm.old-copy-retained": "the replaced copy of VM {name} on {node} may have writes that no other one has, so it "
-        "becomes a retained disk",
+        "vm.old-copy-restored": (
+            "the replacement of the copy of VM {name} on {node} was cancelled, because the VM needs that copy"
+        ),
+        "vm.old-copy-retained": (
+            "the replaced copy of VM {name} on {node} may have writes that no other copy has, so it becomes a "
+            "retained disk"
+        ),
         "vm.copies-differ": "the copies of the disks of VM {name} on {nodes} differ, and one has to be chosen",
     },
 )

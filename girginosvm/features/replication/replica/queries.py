@@ -65,8 +65,7 @@ class _ListedCopy(Record, frozen=True, kw_only=True):
     examples=("girginosvm ha status --replicas", "girginosvm ha status --replicas --filter vm=web01"),
 )
 class ListReplicas(ListQuery, frozen=True, kw_only=True):
-    """Each VM that was prepared for high availability has its disks on two nodes. It can run on either of them as long
-    as that copy is up to date."""
+    """A replicated VM has its disks on two nodes. It can run on either node as long as the copy there is up to date."""
 
     def fetch(self, reader: Reader) -> Replicas:
         rows, cursor = load_page(_ListedCopy, reader, _SQL, _COLUMNS, self)

@@ -14,7 +14,7 @@ from girginosvm.state.tx import Tx
     "POST /v1/ha/reserve",
     cli="ha reserve set",
     permission="ha.arm",
-    summary="Choose for which failure the standby nodes keep memory free",
+    summary="Choose how much memory the nodes reserve for failovers",
     audit="reserve memory for failovers: {scope}",
     response=dict[str, str],
     levels=(3,),

@@ -66,7 +66,8 @@ def missing_reserves(reader: Reader) -> dict[str, int]:
     response=NodeReserves,
 )
 class ListReserves(ListQuery, frozen=True, kw_only=True):
-    """A node reserves the most that it would take over from one node, or from one failure domain. Stopped VMs count."""
+    """Each node reserves enough memory for the VMs that it would take over in the worst failure of one node or one
+    failure domain. Stopped VMs are included."""
 
     def fetch(self, reader: Reader) -> NodeReserves:
         request, scope = msgspec.structs.replace(self, sort=self.sort or "node"), load_scope(reader)

@@ -25,7 +25,7 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 Scope = Literal["node", "domain", "none"]
-SCOPE_HELP: Final = "Keep memory free for the failure of any one node, of any one failure domain, or for none."
+SCOPE_HELP: Final = "Reserve memory for the failure of any one node or of any one failure domain, or reserve none."
 UNUSED_SQL: Final = f"""SELECT id AS node, node.memory_bytes - reserve_bytes - ifnull(load.memory_bytes, 0)
     - ifnull(idle.bytes, 0) + {overcommit_sql("node")} AS bytes
   FROM node LEFT JOIN node_load load ON load.node = id LEFT JOIN ({IDLE_HUGE_PAGES}) idle ON idle.node = id"""

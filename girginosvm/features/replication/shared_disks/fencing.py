@@ -61,8 +61,8 @@ async def _require_unlocked(context: NodeContext, client: Client) -> None:
         if await pools.is_locked(context.host_path(disk)):
             await pools.write_note(path, note, str(client.generation))
             detail = phrase(
-                "node {node} still has the disks locked; that ends with its guest, or when its host has been off or "
-                "cut off for the lease of the NFS server",
+                "node {node} still has the disks locked; the locks are released when the guest there stops, or when "
+                "that host has been off or cut off for the lease time of the NFS server",
                 node=name,
             )
             raise HostError("disk-locked", detail)

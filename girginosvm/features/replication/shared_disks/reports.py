@@ -29,7 +29,9 @@ class ReportSharedPart(Command, frozen=True, kw_only=True):
     epoch: Annotated[int, field("Epoch of the protection before the node looked.", ge=0)]
     may_write: Annotated[bool, field("It has the VM, and the former node is fenced.")] = False
     is_open: Annotated[bool, field("It has opened the interfaces after a takeover.")] = False
-    has_left: Annotated[bool, field("It has no lease, no guest, and no grant that anybody waits for.")] = False
+    has_left: Annotated[bool, field("It has no lease, no guest, and no granted lease that another node waits for.")] = (
+        False
+    )
     problem_code: Annotated[str, field("Error code, if it cannot use a pool.", max_length=64)] = ""
     problem: Annotated[str, field("Description of the problem.", max_length=1000)] = ""
 

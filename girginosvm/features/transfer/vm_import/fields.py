@@ -50,7 +50,7 @@ OtherPool = Annotated[
 ]
 Firewall = Annotated[
     Literal["auto", "open", "web", "db", "ssh-only", "locked"],
-    field("Preset of the firewall; auto: the default, or else that of the network."),
+    field("Preset of the firewall; auto: the default preset, or else the preset of the network."),
 ]
 Protect = Annotated[bool | None, field("Restart the VM on another node if its host fails.")]
 POOL_MAP_HELP: Final = "STORAGE=POOL: put the disks of the source's storage or datastore STORAGE into POOL."

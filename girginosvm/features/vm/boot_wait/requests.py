@@ -39,8 +39,8 @@ class ShowWaitingVms(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm node start-waiting-vms --dry-run", "girginosvm node start-waiting-vms"),
 )
 class StartWaitingVms(AgentRequest, frozen=True, kw_only=True):
-    """After a boot without a quorum, VMs on local disks wait, since they may have been recovered or moved elsewhere.
-    Such a VM runs twice after this command. Run the command on the host of the VMs. The event log records it when the
-    quorum is back. VMs on replicated or shared disks keep waiting."""
+    """After a boot without a quorum, VMs on local disks wait, since they may have been recovered or moved elsewhere. If
+    a VM was recovered or moved, this command makes it run twice. Run the command on the host of the VMs. The event log
+    records the command when the quorum is back. VMs on replicated or shared disks keep waiting."""
 
     confirm: Annotated[bool, field("Confirms that none of these VMs runs on another node.")] = False

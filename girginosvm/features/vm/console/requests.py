@@ -32,8 +32,8 @@ class ConsoleTicket(msgspec.Struct, frozen=True):
     examples=("girginosvm vm console web01",),
 )
 class CreateConsoleTicket(AgentRequest, frozen=True, kw_only=True):
-    """Works through any node, also without a quorum. On the command line, Ctrl-] ends it. All users of a serial
-    console share it."""
+    """Works through any node, even without a quorum. On the command line, Ctrl-] closes the console. All users of a
+    serial console share it."""
 
     vm: VmRef
     kind: Kind = "serial"
@@ -47,7 +47,8 @@ class CreateConsoleTicket(AgentRequest, frozen=True, kw_only=True):
     status=101,
 )
 class OpenConsole(StreamingRequest, frozen=True, kw_only=True):
-    """A WebSocket. Binary messages carry the bytes of the console. A text message is a problem, and the last one."""
+    """A WebSocket. Binary messages carry the bytes of the console. A text message reports an error, and is the last
+    message."""
 
     ticket: Annotated[str, field("The ticket.", max_length=64)]
 

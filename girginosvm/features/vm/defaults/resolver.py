@@ -123,9 +123,9 @@ class Defaults:
     def _no_default(self, kind: Kind) -> Problem:
         names = short_list(self._candidates(kind).values())
         if kind == "pool":
-            detail = phrase("the request names no storage pool, and there is no default pool")
+            detail = phrase("no storage pool was given, and there is no default pool")
         else:
-            detail = phrase("the request names no network, and there is no default network")
+            detail = phrase("no network was given, and there is no default network")
         if self._is_team and needs_offers(self._db):
             hint = phrase("name one of these: {names}", names=names)
             if not names:

@@ -57,7 +57,7 @@ async def prepare(work: TaskContext, task: TwoNodeTask) -> None:
                 fill_s = _FILL_TIMEOUT_S + parts[0].size_bytes // _MIN_BYTES_PER_S
                 before, deadline_ms = parts, now_ms + 1000 * (fill_s if _is_filling(parts) else _STEP_TIMEOUT_S)
             elif now_ms > deadline_ms:
-                raise HostError("replica-not-ready", phrase("the two nodes have not prepared the disk in time"))
+                raise HostError("replica-not-ready", phrase("the two nodes did not prepare the disk in time"))
             await asyncio.sleep(_POLL_S)
     if (replica := await _observe(work)) is None or not replica.is_in_sync:
         raise HostError("replica-not-ready", phrase("the other copy of its disks is not connected, or not up to date"))
@@ -103,7 +103,7 @@ async def wait_for_image_on_standby(work: TaskContext, image: str) -> None:
         async with work.beside_guest(message("step.image-awaited", node=name)):
             while await work.node.read(waiting_node):
                 if work.node.clock.monotonic_ms() > deadline_ms:
-                    raise HostError("image-fetch", phrase("node {node} has not got the image in time", node=name))
+                    raise HostError("image-fetch", phrase("node {node} did not receive the image in time", node=name))
                 await asyncio.sleep(4 * _POLL_S)
 
 

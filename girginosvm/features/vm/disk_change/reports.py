@@ -30,8 +30,7 @@ Change = Annotated[int, field("Log index of the entry that has begun the change.
     levels=(3,),
 )
 class ReportDiskChange(Command, frozen=True, kw_only=True):
-    """Sent when a node has done a step, or has failed in it. A report on another step than the present one is
-    ignored."""
+    """Sent when a node has done a step, or has failed in it. A report on any step but the current one is ignored."""
 
     vm: Vm
     node: Node

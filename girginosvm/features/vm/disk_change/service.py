@@ -102,7 +102,7 @@ def take_prepared(tx: Tx, vm: str, change: int) -> DiskChange:
     parts = parts_of(tx, vm, change)
     require_same_nodes(tx, vm, parts)
     if not are_prepared(parts):
-        raise Conflict("replica-not-ready", phrase("the two nodes have not prepared the disk in time"))
+        raise Conflict("replica-not-ready", phrase("the two nodes did not prepare the disk in time"))
     tx.execute("DELETE FROM disk_change WHERE vm = ? AND created_index = ?", (vm, change))
     return parts[0]
 

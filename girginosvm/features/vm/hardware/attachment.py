@@ -140,9 +140,9 @@ class ReplicateRetainedDiskTask(AddReplicatedDisk, frozen=True, kw_only=True):
 class AttachDisk(Command, frozen=True, kw_only=True):
     """`storage disk list` shows the retained disks. The VM may be running, and must be on the node of a local disk.
     Snapshots of the former VM inside the disk are deleted. With `--pool`, and for a replicated VM, the disk is copied,
-    and the original is deleted when the copy is complete. With `--replace` it takes the place of a disk of a stopped
-    VM, and that one is retained. The VM keeps its present UEFI variables and TPM, so disk encryption that is bound to
-    others asks for its recovery key."""
+    and the original is deleted when the copy is complete. With `--replace-disk`, the disk replaces a disk of a stopped
+    VM, and the replaced disk is retained. The VM keeps its present UEFI variables and TPM, so a disk whose encryption
+    is bound to other UEFI variables or another TPM asks for its recovery key."""
 
     vm: VmRef
     disk: Annotated[
@@ -159,11 +159,11 @@ class AttachDisk(Command, frozen=True, kw_only=True):
     pool: Annotated[
         str, field("Storage pool to copy it to; empty: it stays where it is.", resource="pool", max_length=63)
     ] = ""
-    other_customer: Annotated[bool, field("Allow a disk that is not known to be of the VM's customer.")] = False
+    other_customer: Annotated[bool, field("Allow a disk that is not known to belong to the VM's customer.")] = False
     replace: Annotated[
         disks.Number | None,
         field(
-            "Number of the disk whose place it takes; the first one is 0.",
+            "Number of the disk to replace; the first disk is 0.",
             flag="replace-disk",
             former_flag="replace",
             since=2,
@@ -226,7 +226,10 @@ def _start_replacement(tx: Tx, vm: Vm, number: int, retained: RetainedDisk) -> O
         raise not_off(vm.name)
     if _needs_copy(tx, retained):
         detail = phrase("{path} can be used only as a copy", path=retained.path)
-        hint = phrase("attach it as a further disk, remove that from the VM, and name the retained copy")
+        hint = phrase(
+            "attach it as an additional disk, which copies it; then remove that disk from the VM without "
+            "--purge, and repeat this command with the retained copy"
+        )
         raise Conflict("disk-unsupported", detail, hint=hint)
     if old.pool != retained.pool or old.size_bytes > retained.size_bytes:
         require_no_snapshots(tx, vm, phrase("get a smaller disk, or one in another pool,"))

@@ -72,7 +72,8 @@ async def _prepare_for_use(work: TaskContext, disk: DesiredDisk) -> None:
     """Check a volume, and delete the snapshots in it: no command would list or free them, and no pool book them."""
     if await _measure_unused(work, disk.path) != disk.size_bytes:
         detail = phrase(
-            "{path} has another size than its disk, as after a replication; name a pool with --pool to have it copied",
+            "the size of {path} differs from the recorded size of the disk, which can happen after replication; "
+            "use --pool to copy the disk",
             path=disk.path,
         )
         raise HostError("disk-unsupported", detail)
@@ -102,7 +103,9 @@ async def _unused_source(work: TaskContext, retained: str) -> DiskSpec:
     listed = await work.node.read(lambda reader: find_retained_disk_at(reader, work.node.node, retained))
     size_bytes = await _measure_unused(work, path)
     if listed is not None and size_bytes > backing_bytes(listed.size_bytes) + _ROUNDING_BYTES:
-        detail = phrase("{path} is larger than the list has it, so a copy would lack its end", path=path)
+        detail = phrase(
+            "{path} is larger than the recorded size of the retained disk, so a copy would be incomplete", path=path
+        )
         raise HostError("disk-unsupported", detail)
     return DiskSpec(path, format_of(path), "")
 

@@ -26,8 +26,8 @@ def check_disk_serials(db: Database, vm: Vm, entries: Sequence[str]) -> tuple[tu
         disk, _, serial = map(str.strip, entry.partition("="))
         if not is_usable_serial(serial) or serial in serials.values():
             detail = phrase(
-                "{text} is not NUMBER=SERIAL with a serial number of at most 20 letters, digits and _.+- "
-                "that no other disk or drive can have",
+                "{text} is not a valid NUMBER=SERIAL: a serial number has at most 20 letters, digits and _.+- and "
+                "must not be one that another disk or drive can have",
                 text=repr(entry),
             )
             raise _invalid("disk_serials", detail)

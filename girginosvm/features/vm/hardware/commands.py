@@ -120,10 +120,11 @@ class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
     ),
 )
 class ChangeVm(Command, frozen=True, kw_only=True):
-    """What you leave out stays. A running guest grows at once, to at most four times the vCPUs and the memory that
-    it was started with. It gets any other size, firmware, a CPU model, a machine type, nested virtualization, a boot
-    order, a new drive, another system, disk bus, interface model, UUID or serial number with `vm reboot`, or at its
-    next start; everything else at once. For dedicated cores, Secure Boot and the TPM the VM has to be off."""
+    """Settings that you leave out do not change. A running guest gets more vCPUs and memory at once, up to four times
+    what it was started with. These changes take effect with `vm reboot` or at the next start: any other size, firmware,
+    CPU model, machine type, nested virtualization, boot order, a new drive, operating system, disk bus, interface
+    model, UUID and serial numbers. To change dedicated cores, Secure Boot or the TPM, the VM must be off. All other
+    changes take effect at once."""
 
     vm: VmRef
     name: Annotated[Name | None, field("New name.")] = None
@@ -162,7 +163,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     iso: Annotated[
         Annotated[str, msgspec.Meta(max_length=63)] | None, field('ISO image in its drive; "": none.', resource="image")
     ] = None
-    boot: Annotated[Literal["disk", "iso"] | None, field("What the firmware tries first.")] = None
+    boot: Annotated[Literal["disk", "iso"] | None, field("Device that the firmware tries to boot from first.")] = None
     cpu_model: Annotated[
         processors.QemuName | None, field("Processor: host, default, or a model of `node list --cpu-models`.", since=2)
     ] = None
@@ -177,8 +178,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         GroupName | None, field('Anti-affinity group; "": none. The VM is not moved.', since=2)
     ] = None
     anti_affinity_soft: Annotated[bool | None, field("Let it share a node with VMs of its group.", since=2)] = None
-    delete_protection: Annotated[bool | None, field("Refuse to delete the VM, also with --force.", since=2)] = None
-    os: Annotated[GuestOs | None, field("System of the guest.", since=2)] = None
+    delete_protection: Annotated[bool | None, field("Refuse to delete the VM, even with --force.", since=2)] = None
+    os: Annotated[GuestOs | None, field("Operating system of the guest.", since=2)] = None
     disk_bus: Annotated[DiskBus | None, field("Disk bus. The guest must have its driver to boot.", since=2)] = None
     nic_model: Annotated[NicModel | None, field("Interface model; e1000e needs no virtio driver.", since=2)] = None
     second_iso: Annotated[
@@ -191,8 +192,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         ]
         | None,
         field(
-            'VMs that it starts after, instead of the present ones; "": none. It waits until their guest agents '
-            "answer, for 5 minutes at most; `vm set --start-after` changes that.",
+            'VMs that must start before this VM; replaces the current list; "": none. This VM waits until their '
+            "guest agents answer, for 5 minutes at most; `vm set --start-after` changes that.",
             flag="after",
             resource="vm",
             separated=True,

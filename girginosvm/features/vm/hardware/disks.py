@@ -34,7 +34,7 @@ Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", un
 Number = Annotated[
     int,
     field(
-        "Number of the disk, as `vm show` has it; the first one is 0.",
+        "Number of the disk, as shown by `vm show`; the first one is 0.",
         flag="disk-number",
         former_flag="number",
         ge=0,
@@ -150,11 +150,12 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
     examples=("girginosvm vm disk create web01 --size 100",),
 )
 class AddDisk(Command, frozen=True, kw_only=True):
-    """A running guest gets it at once. A SATA disk, and any after about four new devices, needs `vm reboot`."""
+    """A running guest gets the disk at once. `vm reboot` is needed for a SATA disk, and after about four devices were
+    added to the running guest."""
 
     vm: VmRef
     size_gb: Size
-    pool: Annotated[str, field("Storage pool; empty: that of the first disk.", resource="pool", max_length=63)] = ""
+    pool: Annotated[str, field("Storage pool; empty: the pool of the first disk.", resource="pool", max_length=63)] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm_for_change(tx, self.vm)
@@ -231,12 +232,12 @@ class GrowDisk(Command, frozen=True, kw_only=True):
     examples=("girginosvm vm disk set web01 --disk-number 1 --no-backup",),
 )
 class ChangeDisk(Command, frozen=True, kw_only=True):
-    """It applies from the next backup on. A restore in place keeps a disk that is left out, and a VM that is created
-    from a backup lacks it. The first disk is always backed up."""
+    """The change applies from the next backup on. A restore in place keeps an excluded disk, and a VM that is created
+    from a backup does not have that disk. The first disk is always backed up."""
 
     vm: VmRef
     number: Number
-    backup: Annotated[bool | None, field("Backups of the VM have this disk.")] = None
+    backup: Annotated[bool | None, field("Include this disk in backups of the VM.")] = None
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         row = get_vm(tx, self.vm)
@@ -282,8 +283,8 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     examples=("girginosvm vm disk delete web01 --disk-number 1",),
 )
 class DetachDisk(Command, frozen=True, kw_only=True):
-    """Unmount it in the guest first. Its part of each snapshot goes with it. `storage disk list` shows the disks that
-    were kept, and `vm disk attach` gives one to a VM."""
+    """Unmount the disk in the guest first. The disk is also removed from each snapshot of the VM. `storage disk list`
+    shows the disks that were kept, and `vm disk attach` gives one to a VM."""
 
     vm: VmRef
     number: Number

@@ -142,7 +142,7 @@ class RemoveInterface(Command, frozen=True, kw_only=True):
     number: Annotated[
         int,
         field(
-            "Number of the interface, as `vm show` has it; the first one is 0.",
+            "Number of the interface, as shown by `vm show`; the first one is 0.",
             flag="nic",
             former_flag="number",
             ge=0,

@@ -45,7 +45,8 @@ Nested = Annotated[bool | None, field("Nested virtualization: its guests can run
     ),
 )
 class AddPlan(Command, frozen=True, kw_only=True):
-    """If its name begins with vds-, each of its VMs has cores of its own, and memory on their NUMA node."""
+    """If its name begins with vds-, each of its VMs gets dedicated cores, and memory on the NUMA node of those
+    cores."""
 
     name: Annotated[Name, field("Name of the plan.")]
     vcpu: Annotated[int, field("Number of virtual CPUs.", ge=1, le=512)]
@@ -92,7 +93,8 @@ class AddPlan(Command, frozen=True, kw_only=True):
     examples=("girginosvm plan set small --memory 4GiB",),
 )
 class ChangePlan(Command, frozen=True, kw_only=True):
-    """What you leave out stays. Its VMs keep their settings until `vm set --plan` gives them the plan again."""
+    """Settings that you leave out do not change. Existing VMs keep their settings until you apply the plan again with
+    `vm set --plan`."""
 
     plan: Annotated[str, field("Name of the plan.", resource="plan", max_length=63)]
     vcpu: Annotated[Annotated[int, msgspec.Meta(ge=1, le=512)] | None, field("Number of virtual CPUs.")] = None

@@ -23,14 +23,14 @@ from girginosvm.state.tx import Tx
 _Number = Annotated[
     int,
     field(
-        "Number of the interface, as `vm show` has it; the first one is 0.",
+        "Number of the interface, as shown by `vm show`; the first one is 0.",
         flag="nic",
         former_flag="number",
         ge=0,
         le=63,
     ),
 ]
-_ResetNetwork = Annotated[bool, field("Let cloud-init write the new settings into the guest. A running one reboots.")]
+_ResetNetwork = Annotated[bool, field("Let cloud-init write the new settings into the guest. A running guest reboots.")]
 
 
 class InterfaceChangeStarted(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -60,9 +60,9 @@ class InterfaceChangeStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     ),
 )
 class ChangeInterface(Command, frozen=True, kw_only=True):
-    """What you leave out stays, but another network replaces all addresses. Old addresses stop working at once: set
-    the new ones in the guest, or use `--reset-network`. For another bridge or MAC address, the interface of a running
-    guest is unplugged and plugged in again."""
+    """Settings that you leave out do not change, but another network replaces all addresses. Old addresses stop working
+    at once: set the new ones in the guest, or use `--reset-network`. For another bridge or MAC address, the interface
+    of a running guest is unplugged and plugged in again."""
 
     vm: VmRef
     number: _Number = 0
@@ -73,7 +73,10 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
     connected: Annotated[bool | None, field("Whether its virtual cable is plugged in.", since=2)] = None
     vlans: Annotated[
         Annotated[str, msgspec.Meta(max_length=MAX_VLANS_CHARS)] | None,
-        field('Tagged VLANs that it carries; "": none. In these, the guest can use any IP address.', since=2),
+        field(
+            'Tagged VLANs that the interface carries; "": none. In these VLANs, the guest can use any IP address.',
+            since=2,
+        ),
     ] = None
     reset_network: _ResetNetwork = False
 
@@ -103,7 +106,7 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
     examples=("girginosvm vm address create web01 203.0.113.12", "girginosvm vm address create web01 --ipv6"),
 )
 class AddVmAddress(Command, frozen=True, kw_only=True):
-    """It comes from the network of the interface. Add it in the guest too, or use `--reset-network`."""
+    """The address comes from the network of the interface. Add it in the guest too, or use `--reset-network`."""
 
     vm: VmRef
     address: Annotated[str, field("IPv4 address, IPv6 address or /64; empty: the next free one.", max_length=49)] = ""

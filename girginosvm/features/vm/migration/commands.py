@@ -38,13 +38,14 @@ Bandwidth = Annotated[
     examples=("girginosvm vm migrate web01 --node node2",),
 )
 class MigrateVm(Command, frozen=True, kw_only=True):
-    """The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end,
-    and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut
-    down or rebooted; `vm migrate --cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone,
-    only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated
-    disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and
-    those of a replicated VM; former qcow2 files move if the target has room. `vm snapshot list` shows the nodes of
-    each snapshot. VMs that a placement rule keeps with this one move, too."""
+    """The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end, and continues
+    on the other node. If anything fails before that, it stays where it is. During the migration it can't be shut down
+    or rebooted; `vm migrate --cancel` ends the migration, and so does `vm stop --force`. With `--pool` alone, the VM
+    stays on its node and only its disks move. A VM that is off can also move to another node or pool, and stays off. A
+    VM with replicated disks can move to its standby node even if it fails to start. Snapshots move along, except those
+    in thin pools and those of a replicated VM; replaced qcow2 files that still hold snapshots move if the target has
+    room. `vm snapshot list` shows the nodes of each snapshot. If a placement rule keeps other VMs together with this
+    VM, they move too."""
 
     vm: VmRef
     target: Annotated[
@@ -148,7 +149,7 @@ class MoveDisk(Command, frozen=True, kw_only=True):
     number: Annotated[
         int,
         field(
-            "Number of the disk, as `vm show` has it; the first one is 0.",
+            "Number of the disk, as shown by `vm show`; the first one is 0.",
             flag="disk-number",
             former_flag="number",
             ge=0,

@@ -113,7 +113,7 @@ class MoveVmAway(Command, frozen=True, kw_only=True):
     levels=(2,),
 )
 class BringVmBack(Command, frozen=True, kw_only=True):
-    """Sent by the node that the VM had left."""
+    """Cancels the planned return of a VM. Sent by the VM's former node."""
 
     vm: VmId
     node: Node

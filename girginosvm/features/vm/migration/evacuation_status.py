@@ -341,7 +341,9 @@ class _Planner:
         for file in files:
             self._planned.space[target][file.pool] += file.size_bytes
         count = count_staying(self._reader, row, target, {file.path for file in files})
-        text = phrase("it moves without {count} of its snapshots; to revert to one, move it back", count=count)
+        text = phrase(
+            "{count} of its snapshots stay on the old node; to revert to one of them, move the VM back", count=count
+        )
         return _caused_by("snapshot-elsewhere", text) if count else None
 
     def _delay(self, row: _ListedVm, target: str, *, is_return: bool) -> _Reason | None:
@@ -349,7 +351,7 @@ class _Planner:
             require_ready(self._reader, row, target)
         except Problem as wait:
             if row.problem and wait.code == "vm-busy":  # that does not end by itself
-                text = phrase("its last request has failed: {problem}", problem=row.problem)
+                text = phrase("the last request for the VM has failed: {problem}", problem=row.problem)
                 return _Reason(code=wait.code, detail=text.text, message=text)
             return _Reason(detail=wait.detail, cause=ErrorInfo(wait.code, wait.detail, wait.detail_message))
         if is_return and activity.is_busy(self._reader, row.id, activity.BACKUP):

@@ -402,7 +402,9 @@ class MigrationSource:
             # Without the connection the target could not use its copy. If that were noticed only at the end, the VM
             # would have to boot again.
             if not await access.is_in_sync():
-                raise HostError("replica-not-ready", phrase("the copies of its disks have lost their connection"))
+                raise HostError(
+                    "replica-not-ready", phrase("the two copies of the VM's disks have lost their connection")
+                )
 
     async def _supervise(
         self, row: Migration, disks: tuple[NewDisk, ...], steps: StepReporter, copy: Coroutine[Any, Any, None]

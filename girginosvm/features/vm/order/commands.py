@@ -64,8 +64,9 @@ class OrderChanged(msgspec.Struct, frozen=True):
     examples=("girginosvm vm set --order web01 --extra-addresses 2 --extra-disk 50GiB --extra-traffic 1TiB",),
 )
 class SetOrder(Command, frozen=True, kw_only=True):
-    """Each number replaces the one before, so the request can be repeated; what you leave out stays. The VM gets its
-    addresses and its larger disk at once. With fewer addresses it loses the newest ones; a disk never shrinks."""
+    """Each number replaces the one before, so the request can be repeated; numbers that you leave out do not change.
+    The VM gets its addresses and its larger disk at once. With fewer addresses it loses the newest ones; a disk never
+    shrinks."""
 
     vm: VmRef
     extra_addresses: Annotated[ExtraAddresses | None, field("IPv4 addresses beyond those of the plan.")] = None
@@ -75,13 +76,19 @@ class SetOrder(Command, frozen=True, kw_only=True):
     extra_traffic_gb: Annotated[
         ExtraTraffic | None, field("Monthly traffic beyond that of the plan.", flag="extra-traffic", unit="GiB")
     ] = None
-    extra_backups: Annotated[ExtraBackups | None, field("Backups on request beyond those of the plan.")] = None
+    extra_backups: Annotated[ExtraBackups | None, field("On-demand backups beyond those that the plan includes.")] = (
+        None
+    )
     location: Annotated[
         Annotated[str, msgspec.Meta(max_length=40)] | None,
         field('Tag of the nodes to run on; "": any location of the plan. The VM is not moved.'),
     ] = None
     grow_disk: Annotated[
-        bool, field("Enlarge the first disk to the size that plan and order include, as after a new plan.")
+        bool,
+        field(
+            "Enlarge the first disk to the size that the plan and the order include, for example after a change "
+            "of plan."
+        ),
     ] = False
 
     def _given(self) -> dict[str, int]:

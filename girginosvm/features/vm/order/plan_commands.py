@@ -30,8 +30,8 @@ from girginosvm.state.tx import Tx
     examples=("girginosvm plan set small --snapshots 2 --backups 5 --location istanbul,ankara",),
 )
 class SetPlanContents(Command, frozen=True, kw_only=True):
-    """What you leave out stays. The numbers of snapshots and backups apply to its VMs at once; nothing is deleted and
-    no VM is moved. For a backup schedule, use `backup policy set --plan`."""
+    """Settings that you leave out do not change. The numbers of snapshots and backups apply to its VMs at once; nothing
+    is deleted and no VM is moved. For a backup schedule, use `backup policy set --plan`."""
 
     plan: Annotated[str, field("Name of the plan.", resource="plan", min_length=1, max_length=63)]
     snapshots: Annotated[
@@ -54,7 +54,12 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
     ] = None
     default: Annotated[
         tuple[Literal["snapshots", "backups"], ...],
-        field("A number that gets its default again.", flag="use-default", former_flag="default", max_length=2),
+        field(
+            "Reset the number of snapshots or of backups to its default.",
+            flag="use-default",
+            former_flag="default",
+            max_length=2,
+        ),
     ] = ()
 
     def _changes(self) -> dict[str, Any]:

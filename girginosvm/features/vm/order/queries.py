@@ -104,7 +104,7 @@ class ShowOrder(Query, frozen=True, kw_only=True):
     "GET /v1/orders",
     cli="vm order list",
     permission="vm.read",
-    summary="List the VMs that have more than their plan",
+    summary="List the VMs that have extras beyond their plan",
     response=Orders,
 )
 class ListOrders(ListQuery, frozen=True, kw_only=True):

@@ -53,8 +53,8 @@ def _record(tx: Tx, kind: str, vm: Vm, mapping: str) -> None:
     examples=("girginosvm vm device create render01 gpu",),
 )
 class AddVmDevice(Command, frozen=True, kw_only=True):
-    """The VM has to be off, and from now on moves only while it is off. A free device of the mapping is booked on its
-    node and on its standby node. A virtual function bypasses the VM's firewall."""
+    """The VM has to be off, and afterwards can migrate only while it is off. A free device of the mapping is booked on
+    its node and on its standby node. A virtual function bypasses the VM's firewall."""
 
     vm: VmRef
     mapping: MappingRef
@@ -73,7 +73,7 @@ class AddVmDevice(Command, frozen=True, kw_only=True):
     "DELETE /v1/vms/{vm}/devices/{device}",
     cli="vm device rm",
     permission="passthrough.assign",
-    summary="Take a host device from a VM",
+    summary="Remove a host device from a VM",
     audit="remove device {device} from VM {vm}",
     response=VmDeviceChanged,
     levels=(4,),
@@ -85,7 +85,12 @@ class RemoveVmDevice(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     device: Annotated[
-        str, field("Number of the device, or its mapping for the last such.", min_length=1, max_length=63)
+        str,
+        field(
+            "Number of the device, or the name of a mapping to remove the VM's last device of that mapping.",
+            min_length=1,
+            max_length=63,
+        ),
     ]
 
     def apply(self, tx: Tx) -> VmDeviceChanged:

@@ -85,7 +85,9 @@ def all_unusable(db: Database, name: str) -> Conflict:
 def require_bookings_inside(db: Database, name: str) -> None:
     """Raise Conflict if a device that is booked under a mapping does not belong to it."""
     if names := db.column(_LEFT_OUT_VMS, (name,)):
-        detail = phrase("that leaves out devices that are booked for these VMs: {names}", names=", ".join(names))
+        detail = phrase(
+            "this change would exclude devices that are booked for these VMs: {names}", names=", ".join(names)
+        )
         raise Conflict("device-mapping-in-use", detail, hint=f"girginosvm vm show --devices {names[0]}")
 
 

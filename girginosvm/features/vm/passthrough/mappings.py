@@ -39,7 +39,7 @@ def store_places(tx: Tx, name: str, places: Iterable[str]) -> None:
     "POST /v1/device-mappings",
     cli="device mapping create",
     permission="passthrough.change",
-    summary="Give equal devices of all nodes one name",
+    summary="Give identical devices on all nodes one name",
     audit="create device mapping {name}",
     response=DeviceMapping,
     status=201,

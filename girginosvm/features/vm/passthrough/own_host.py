@@ -35,9 +35,9 @@ async def scan(context: NodeContext, booked: Collection[str] = ()) -> list[Scann
     for found in await scan_hardware(context):
         device, reason = found.device, None
         if owner := next(filter(None, map(owners.get, (device.address, *device.companions))), ""):
-            reason = phrase("the libvirt definition of VM {name} has it", name=owner)
+            reason = phrase("it is assigned to VM {name} in libvirt", name=owner)
         elif found.is_claimed and device.address not in booked:
-            reason = phrase("a program on the host has it")
+            reason = phrase("a program on the host is using it")
         devices.append(replace(found, device=replace(device, reason=device.reason or reason)))
     return devices
 
@@ -50,7 +50,7 @@ async def mark_held(context: NodeContext, devices: list[HostDevice]) -> list[Hos
     sql = "SELECT address, vm FROM device_booking WHERE node = ? ORDER BY address"
     booked = await context.read(lambda reader: reader.mapping(sql, (context.node,)))
     reasons = {
-        address: phrase("the guest of {name} has it until it is stopped", name=guest.name)
+        address: phrase("VM {name} is using it until that VM is stopped", name=guest.name)
         for guest in guests
         for address in guest.host_devices
         if booked.get(address) != guest.id

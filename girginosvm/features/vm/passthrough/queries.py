@@ -143,8 +143,8 @@ def _describe_device(row: Row) -> ListedHostDevice:
     examples=("girginosvm node list --devices --node h1", "girginosvm node list --devices --filter state=free"),
 )
 class ListHostDevices(ListQuery, frozen=True, kw_only=True):
-    """Each with its IOMMU group, its VM, or the reason why no VM can have it. Nodes look once a minute. For the
-    equipment in racks, see `dcim device list`."""
+    """Shows each device with its IOMMU group, and its VM or the reason why no VM can use it. Nodes scan their devices
+    once a minute. For the equipment in racks, see `dcim device list`."""
 
     node: Annotated[str, field("Only the devices of this node.", resource="node", max_length=253)] = ""
 
@@ -164,11 +164,11 @@ class ListHostDevices(ListQuery, frozen=True, kw_only=True):
     "GET /v1/device-mappings",
     cli="device mapping list",
     permission="passthrough.read",
-    summary="List the names under which VMs get devices",
+    summary="List the device mappings, by which VMs get host devices",
     response=DeviceMappings,
 )
 class ListDeviceMappings(ListQuery, frozen=True, kw_only=True):
-    """`node list --devices --filter mappings=NAME` shows the devices of one."""
+    """`node list --devices --filter mappings=NAME` shows the devices of a mapping."""
 
     def fetch(self, reader: Reader) -> DeviceMappings:
         columns = {name: name for name in ("name", "hardware_id")}

@@ -37,7 +37,7 @@ def _start_hint(row: Vm) -> Message:
 
 
 def _paused_otherwise(row: Vm, reason: str) -> Conflict:
-    detail = phrase("VM {name} is paused for another reason than a user's request ({why})", name=row.name, why=reason)
+    detail = phrase("VM {name} is paused, but not by a user ({why})", name=row.name, why=reason)
     if pause_kind(reason) == "chosen":
         return Conflict("vm-paused", detail, hint=_start_hint(row))
     return Conflict("vm-paused", detail, hint=phrase("girginosvm vm show {name} says why", name=row.name))
@@ -63,8 +63,8 @@ def _require_guest(tx: Tx, row: Vm) -> None:
     levels=(5,),
 )
 class PauseVm(Command, frozen=True, kw_only=True):
-    """The guest's processors stop until `vm resume`. The VM keeps its node, its protection and its bill, and stays
-    paused in a migration. If its host fails or reboots, the memory is lost and the VM stays off."""
+    """The guest's processors stop until `vm resume`. The VM stays on its node, stays protected, is billed as running,
+    and stays paused in a migration. If its host fails or reboots, the memory is lost and the VM stays off."""
 
     vm: VmRef
 

@@ -58,7 +58,7 @@ MANIFEST: Final = Feature(
         "vm.hibernate-asked": "hibernation of VM {name} was requested",
         "vm.hibernated": "VM {name} is now hibernated",
         "vm.continued": "VM {name} has continued from its saved memory",
-        "vm.left-off": "VM {name} stays off: its guest has ended while it was paused",
+        "vm.left-off": "VM {name} stays off: its guest was terminated while it was paused",
         "vm.left-off.failover": "VM {name} stays off on its new node, because it was paused",
         "vm.memory-discarded.asked": _DISCARDED,
         "vm.memory-discarded.moved": f"{_DISCARDED}, because another node has taken the VM over",

@@ -66,7 +66,7 @@ def hibernated_error(name: str) -> Conflict:
     """Return the refusal of a request after which the saved memory of the VM with this name would not fit."""
     return Conflict(
         "vm-hibernated",
-        phrase("VM {name} is hibernated, and its saved memory would not fit after this change", name=name),
+        phrase("VM {name} is hibernated, and its saved memory could not be used after this change", name=name),
         hint=phrase(
             "start the VM first; or discard the memory, which is like a power failure for the guest: "
             "girginosvm vm hibernate {name} --discard-memory",

@@ -51,9 +51,9 @@ class _RuleFields(Command, frozen=True, kw_only=True):
     ] = None
     projects: Annotated[_Texts, field("Select VMs of these projects.", flag="project", separated=True)] = None
     plans: Annotated[_Texts, field("Select VMs of these plans.", flag="plan", resource="plan", separated=True)] = None
-    match: Annotated[Match | None, field(f"{MATCH_HELP} At first all.", since=2)] = None
+    match: Annotated[Match | None, field(f"{MATCH_HELP} Initially all.", since=2)] = None
     together: Annotated[bool, field("Keep the VMs on one node. They then migrate together.")] = False
-    apart: Annotated[bool, field("Keep each of the VMs on another node.")] = False
+    apart: Annotated[bool, field("Keep the VMs on different nodes.")] = False
     on: Annotated[_Texts, field("Run them only on these nodes: names, or tag:NAME.", separated=True)] = None
     not_on: Annotated[_Texts, field("Never run them on these nodes: names, or tag:NAME.", separated=True)] = None
     soft: Annotated[bool | None, field("Break the rule if no other node can take a VM.")] = None
@@ -94,7 +94,10 @@ class _RuleFields(Command, frozen=True, kw_only=True):
         if self.match == "any":
             tx.insert("placement_match_any", rule=row.id)
         if select_vms(tx, row.id, limit=MAX_SELECTED[row.kind] + 1) > MAX_SELECTED[row.kind]:
-            detail = phrase("such a rule can select at most {limit} VMs; make several", limit=MAX_SELECTED[row.kind])
+            detail = phrase(
+                "a rule of this kind can select at most {limit} VMs; split it into several rules",
+                limit=MAX_SELECTED[row.kind],
+            )
             raise _invalid("/vms", detail)
         if row.is_enabled and not self._only_loosens():
             require_possible(tx, row)
@@ -120,7 +123,7 @@ class _RuleFields(Command, frozen=True, kw_only=True):
         }
         row = replace(old, **{name: encode_list(values) for name, values in lists.items() if values is not None})
         if all(getattr(row, name) == "[]" for name in lists):
-            raise _invalid("/vms", phrase("a rule needs VMs, tags, projects or plans to select its VMs"))
+            raise _invalid("/vms", phrase("a rule must select its VMs by name, tag, project or plan"))
         return row
 
     def _store_nodes(self, tx: Tx, rule: str) -> str:
@@ -156,9 +159,9 @@ class _RuleFields(Command, frozen=True, kw_only=True):
     ),
 )
 class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
-    """The rule selects the VMs of --vm, and those that meet all of --tag, --project and --plan; with `--match any`,
-    one of them is enough. Future VMs count too. The rule moves no VM:
-    `cluster balance status --plan` lists the moves that repair a broken rule."""
+    """The rule selects the VMs of --vm, and those that meet all of --tag, --project and --plan; with `--match any`, one
+    of them is enough. The rule also applies to matching VMs that are created later. The rule moves no VM: `cluster
+    balance status --plan` lists the moves that repair a broken rule."""
 
     name: Annotated[Name, field("Name of the rule.")]
 
@@ -166,7 +169,13 @@ class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
         lists = {"tags": self.tags, "projects": self.projects, "plans": self.plans}
         for name, values in lists.items():
             if values == () and any(lists.values()):  # it may be a variable that is not set
-                raise _invalid(f"/{name}", phrase("an empty list would not limit the rule; to mean that, leave it out"))
+                raise _invalid(
+                    f"/{name}",
+                    phrase(
+                        "an empty list would not restrict the VMs that the rule selects; if you intend that, leave the "
+                        "option out"
+                    ),
+                )
 
     def apply(self, tx: Tx) -> msgspec.Struct:
         if tx.value("SELECT count(*) FROM placement_rule") >= MAX_RULES:
@@ -186,7 +195,7 @@ class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
     examples=("girginosvm vm placement rule set shop --soft", "girginosvm vm placement rule set dns --no-enabled"),
 )
 class ChangePlacementRule(_RuleFields, frozen=True, kw_only=True):
-    """What is left out stays as it is. A list replaces the old one, and "" empties it."""
+    """Settings that you leave out do not change. A list replaces the old one, and "" empties it."""
 
     rule: RuleRef
     name: Annotated[Name | None, field("New name.")] = None

@@ -150,7 +150,7 @@ def _describe_group(db: Database, project: str, group: str) -> PlacementRule:
     "GET /v1/placement-rules",
     cli="placement rule list",
     permission="placementrule.read",
-    summary="List the placement rules, and whether they hold",
+    summary="List the placement rules, and whether they are met",
     response=PlacementRules,
     examples=("girginosvm vm placement rule list", "girginosvm vm placement rule list --vm web01"),
 )
@@ -178,7 +178,7 @@ class ListPlacementRules(ListQuery, frozen=True, kw_only=True):
     response=PlacementRuleDetails,
 )
 class ShowPlacementRule(Query, frozen=True, kw_only=True):
-    """Each VM has its node and its standby node."""
+    """Shows the node and the standby node of each VM."""
 
     etag_rows = (("placement_rule", "id"), ("placement_node", "rule"))
     rule: RuleRef

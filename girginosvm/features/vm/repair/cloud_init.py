@@ -47,7 +47,8 @@ def find_draft(db: Reader | Tx, vm: str) -> str | None:
     response=UserData,
 )
 class ShowUserData(AgentRequest, frozen=True, kw_only=True):
-    """The draft, if there is one. User-data can contain passwords, so viewers cannot read it."""
+    """Shows the user-data that is stored for the next rebuild, if there is any. User-data can contain passwords, so
+    viewers cannot read it."""
 
     vm: VmRef
 
@@ -63,7 +64,7 @@ class ShowUserData(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm vm set web01 --user-data user-data.yaml",),
 )
 class SetUserData(Command, frozen=True, kw_only=True):
-    """It is checked now. The guest does not change before `vm rebuild`."""
+    """The user-data is validated at once. The guest does not change before `vm rebuild`."""
 
     vm: VmRef
     user_data: Annotated[

@@ -54,7 +54,8 @@ class GuestCommandResult(msgspec.Struct, frozen=True, kw_only=True):
 )
 class RunInGuest(AgentRequest, frozen=True, kw_only=True):
     """The guest agent runs the command as root, or as SYSTEM in Windows. The event log gets the name of the program,
-    but not its arguments. The VMs of customers are refused. The command line ends with the program's exit code."""
+    but not its arguments. Commands cannot be run in the VMs of customers. The command line ends with the program's exit
+    code."""
 
     vm: VmRef
     command: _Words

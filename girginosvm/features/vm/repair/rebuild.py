@@ -154,11 +154,11 @@ def _refuse_without_image(tx: Tx, name: str) -> None:
 )
 class RebuildVm(Command, frozen=True, kw_only=True):
     """A running VM is powered off, and boots from the new disk. Its ID, addresses, other disks and snapshots stay, and
-    cloud-init runs again. The old disk is kept without `--purge`, and as long as snapshots are in it; `storage disk
-    list` shows it."""
+    cloud-init runs again. The old disk is kept unless you use `--purge`, and in any case as long as it contains
+    snapshots; `storage disk list` shows it."""
 
     vm: VmRef
-    image: Annotated[str, field("Image; empty: that of the VM.", resource="image", max_length=63)] = ""
+    image: Annotated[str, field("Image; empty: the VM's current image.", resource="image", max_length=63)] = ""
     purge: Annotated[bool, field("Also delete the old disk, with all data on it.")] = False
     confirm: Annotated[bool, field("Confirms that the system in the VM is replaced.")] = False
     ssh_keys: Annotated[
@@ -168,7 +168,8 @@ class RebuildVm(Command, frozen=True, kw_only=True):
     password: Annotated[  # the preflight check replaces it by its hash
         str,
         field(
-            "Password of root or Administrator in the new system, instead of the VM's first one.",
+            "Password of root or Administrator in the new system, instead of the password that the VM was "
+            "created with.",
             max_length=256,
             secret="seal",
             since=3,

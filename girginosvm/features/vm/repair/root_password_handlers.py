@@ -23,7 +23,10 @@ def hash_password(password: str, user_data: str) -> str:
     if not password.isprintable() or len(password) < _MIN_CHARACTERS or len(password.encode()) > _MAX_BYTES:
         detail = phrase("the password must have at least 8 characters, at most 72 bytes, and no line break")
     elif user_data and sets_passwords(parse_config(user_data)):
-        detail = phrase("the user-data sets passwords, too; set that of root there, or remove them from it")
+        detail = phrase(
+            "the user-data also sets passwords; set the root password in the user-data, or remove the passwords "
+            "from the user-data"
+        )
     else:
         return bcrypt.hashpw(password.encode(), bcrypt.gensalt()).decode()
     raise Invalid("body-invalid", detail, errors=(field_error("/password", detail),))

@@ -53,13 +53,13 @@ class SshCommand(msgspec.Struct, frozen=True, kw_only=True):
     "GET /v1/vms/{vm}/ssh-command",
     cli="vm ssh-command",
     permission="vm.read",
-    summary="Show the ssh command that leads into a VM",
+    summary="Show the ssh command for logging in to a VM",
     response=SshCommand,
     examples=("girginosvm vm show --ssh web01",),
 )
 class ShowSshCommand(AgentRequest, frozen=True, kw_only=True):
-    """It follows from the login name of the image, the keys and the user-data, the networks, forwarded ports and the
-    firewall. The guest is not asked, so changes inside it are not known."""
+    """The command is derived from the login name of the image, the keys and the user-data, the networks, forwarded
+    ports and the firewall. The guest is not asked, so changes inside it are not known."""
 
     vm: VmRef
 

@@ -58,9 +58,12 @@ class ResetUefi(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     with_tpm: Annotated[
-        bool, field("Also if the VM has a TPM. A disk that is encrypted with it may then ask for its recovery key.")
+        bool,
+        field(
+            "Reset even if the VM has a TPM. A disk that is encrypted with the TPM may then ask for its recovery key."
+        ),
     ] = False
-    undo: Annotated[bool, field("Give it the variables back that it had before its last reset.")] = False
+    undo: Annotated[bool, field("Restore the variables that the VM had before their last reset.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = tasks.get_own_vm(tx, self.vm)

@@ -60,8 +60,8 @@ def _record_author(tx: Tx, schedule: str) -> None:
     ),
 )
 class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"}):
-    """Times are in UTC. Each run happens once. One that is more than 10 minutes late, as after an outage, is recorded
-    as missed instead."""
+    """Times are in UTC. Each run happens once. A run that is more than 10 minutes late, for example after an outage, is
+    recorded as missed instead."""
 
     vm: VmRef
     what: Annotated[Literal["start", "stop", "reboot", "snapshot", "drill"], field("What to do.")]
@@ -69,7 +69,7 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
     keep: Annotated[
         int,
         field(
-            "How many of its snapshots stay; older ones are deleted. 0: seven.",
+            "How many snapshots of this schedule are kept; older ones are deleted. 0: seven.",
             flag="keep-last",
             former_flag="keep",
             ge=0,
@@ -137,7 +137,7 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
     """Its snapshots stay."""
 
     schedule: Annotated[
-        str, field("ID of the schedule, as `vm schedule list` has it.", resource="schedule", max_length=63)
+        str, field("ID of the schedule, as shown by `vm schedule list`.", resource="schedule", max_length=63)
     ]
 
     def apply(self, tx: Tx) -> dict[str, str]:

@@ -104,7 +104,8 @@ def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
     response=Schedules,
 )
 class ListSchedules(Query, frozen=True, kw_only=True):
-    """Each with its next run, and the result of its last one. `vm schedule list --all` lists those of all VMs."""
+    """Shows the next run of each schedule, and the result of its last run. `vm schedule list --all` lists the schedules
+    of all VMs."""
 
     etag_rows = (("schedule", "vm"),)
     vm: VmRef

@@ -120,8 +120,8 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
 )
 class CloneVm(Command, frozen=True, kw_only=True):
     """The clone has full copies of the disks, the same firewall and new addresses. cloud-init runs again in it. The
-    source keeps running. Powering it off, or deleting one of the two, cancels the copy. A clone for another node is
-    made on that of the source, and needs space there until it has moved. If the node of the source cannot take the
+    source keeps running. Powering the source off, or deleting either VM, cancels the copy. A clone for another node is
+    made on the source's node, and needs space there until it has moved. If the node of the source cannot take the
     clone, the cluster chooses another one."""
 
     vm: VmRef
@@ -135,12 +135,19 @@ class CloneVm(Command, frozen=True, kw_only=True):
     start: Annotated[bool, field("Start the clone.")] = True
     node: Annotated[
         str,
-        field("Node of the clone; empty: that of the source, if it fits.", resource="node", max_length=253, since=2),
+        field(
+            "Node of the clone; empty: the source's node, if the clone fits there.",
+            resource="node",
+            max_length=253,
+            since=2,
+        ),
     ] = ""
     pool: Annotated[
         str, field("Storage pool for all disks; empty: each keeps its pool.", resource="pool", max_length=63, since=2)
     ] = ""
-    other_customer: Annotated[bool, field("Allow a snapshot from before the VM came to its customer.", since=3)] = False
+    other_customer: Annotated[
+        bool, field("Allow a snapshot that was taken before the VM belonged to its current customer.", since=3)
+    ] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         source = tasks.get_own_vm(tx, self.vm)

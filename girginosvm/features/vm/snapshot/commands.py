@@ -284,7 +284,7 @@ class CreateSnapshot(Command, frozen=True, kw_only=True):
     name: Annotated[
         str,
         field(
-            "Name of the snapshot; empty: the time.",
+            "Name of the snapshot; empty: a name made from the current time.",
             pattern=f"^$|{IMAGE_NAME_PATTERN}",
             pattern_help="letters, digits and . _ -, a letter or digit at both ends, at most 63 characters",
             max_length=63,
@@ -335,13 +335,16 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     examples=("girginosvm vm snapshot revert web01 --name pre-upgrade",),
 )
 class RevertSnapshot(Command, frozen=True, kw_only=True):
-    """A running VM is powered off, and boots again. With saved memory the guest continues where it was, also if the VM
-    is off now. All snapshots stay, also later ones. Disks keep their size, and those added since keep their data."""
+    """A running VM is powered off, and boots again. With saved memory the guest continues where it was, even if the VM
+    is off now. All snapshots are kept, including later ones. Disks keep their size, and disks that were added after the
+    snapshot keep their data."""
 
     vm: VmRef
     snapshot: SnapshotRef
     memory: Annotated[bool, field("Use the saved memory, if the snapshot has it.")] = True
-    other_customer: Annotated[bool, field("Allow a snapshot from before the VM came to its customer.", since=2)] = False
+    other_customer: Annotated[
+        bool, field("Allow a snapshot that was taken before the VM belonged to its current customer.", since=2)
+    ] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)

@@ -138,7 +138,9 @@ MANIFEST: Final = Feature(
         "vm.clone-asked": "creation of VM {name} as a clone was requested",
         "vm.snapshot-created": "snapshot {snapshot} of VM {name} was created",
         "vm.snapshot-on-one-node": "the standby node of VM {name} has no copy of snapshot {snapshot}",
-        "vm.snapshots-elsewhere": "VM {name} has moved without {count} of its snapshots; a revert needs it back there",
+        "vm.snapshots-elsewhere": (
+            "VM {name} has moved without {count} of its snapshots; to revert to one of them, move the VM back"
+        ),
         "vm.snapshot-reverted": "VM {name} was reverted to snapshot {snapshot}",
         "vm.snapshot-deleted": "snapshot {snapshot} of VM {name} was deleted",
         "vm.snapshot-left": "snapshot {snapshot} of VM {name} is left over; delete it",

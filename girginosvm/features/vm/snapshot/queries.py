@@ -97,8 +97,8 @@ def _to_response(reader: Reader, row: StoredSnapshot) -> Snapshot:
     response=Snapshots,
 )
 class ListSnapshots(Query, frozen=True, kw_only=True):
-    """Each with its time, its consistency and the space that is reserved for it. `vm snapshot list --all` lists the
-    snapshots of all VMs."""
+    """Shows each snapshot with its time, its consistency and the space that is reserved for it. `vm snapshot list
+    --all` lists the snapshots of all VMs."""
 
     etag_rows = (("snapshot", "vm"),)
     vm: VmRef

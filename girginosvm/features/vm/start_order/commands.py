@@ -47,24 +47,27 @@ class StartOrderSet(msgspec.Struct, frozen=True, kw_only=True):
     ),
 )
 class SetStartOrder(Command, frozen=True, kw_only=True):
-    """The VM waits until the other one is ready: after the boot of a host, in a batch, and when VMs are restored or
-    recovered. It is shut down before it. A failover does not wait, and neither does `vm start` for one VM. What you
-    leave out stays."""
+    """The VM waits until the other VM is ready: after the boot of a host, when several VMs are started together, and
+    when VMs are restored or recovered. Shutdowns happen in the reverse order. A failover does not wait, and neither
+    does `vm start` for one VM. Settings that you leave out do not change."""
 
     vm: VmRef
-    after: Annotated[str, field("VM that it starts after.", resource="vm", min_length=1, max_length=127)]
+    after: Annotated[str, field("VM that must start first.", resource="vm", min_length=1, max_length=127)]
     ready: Annotated[
         Annotated[str, msgspec.Meta(max_length=32)] | None,
-        field("When that is ready: agent (its guest agent answers; default), tcp:PORT (it is open) or running."),
+        field(
+            "When the other VM counts as ready: agent (its guest agent answers; default), tcp:PORT (the port is "
+            "open) or running."
+        ),
     ] = None
     delay_s: Annotated[
         Annotated[int, msgspec.Meta(ge=0, le=MAX_TIMEOUT_S)] | None,
-        field("Seconds to wait further when it is ready; at first 0.", flag="delay", unit="seconds"),
+        field("Additional seconds to wait after the other VM is ready; initially 0.", flag="delay", unit="seconds"),
     ] = None
     timeout_s: Annotated[
         Annotated[int, msgspec.Meta(ge=1, le=MAX_TIMEOUT_S)] | None,
         field(
-            "Seconds after which the VM starts anyway; at first 300.",
+            "Seconds after which the VM starts anyway; initially 300.",
             flag="max-wait",
             former_flag="limit",
             unit="seconds",
@@ -88,16 +91,18 @@ class SetStartOrder(Command, frozen=True, kw_only=True):
     "DELETE /v1/vms/{vm}/start-order/{after}",
     cli="vm start-order rm",
     permission="vm.change",
-    summary="Let a VM no longer start after another one",
+    summary="Remove a VM from the start order of another VM",
     audit="let VM {vm} no longer start after VM {after}",
     response=dict[str, str],
     levels=(4,),
 )
 class RemoveStartOrder(Command, frozen=True, kw_only=True):
-    """A VM that is waiting for the other one goes on."""
+    """If the VM is waiting for the other VM now, it stops waiting."""
 
     vm: VmRef
-    after: Annotated[str, field("VM that it starts after, also a lost one.", min_length=1, max_length=127)]
+    after: Annotated[
+        str, field("VM that it should no longer wait for; this may be a lost VM.", min_length=1, max_length=127)
+    ]
 
     def apply(self, tx: Tx) -> dict[str, str]:
         name, text = get_vm(tx, self.vm).name, self.after.lower()

@@ -59,8 +59,8 @@ MANIFEST: Final = Feature(
         "vm.start-order-removed": "VM {name} no longer starts after VM {other}",
         "vm.start-order-ended.deleted": "VM {name} no longer starts after VM {other}, which was deleted",
         "vm.start-order-ended.customer": "VM {name} no longer starts after VM {other}: their customers differ now",
-        "vm.start-order-timeout.start": "VM {name} has waited in vain for {others} to be ready, and starts anyway",
-        "vm.start-order-timeout.reboot": "VM {name} has waited in vain for {others} to be ready, and reboots anyway",
-        "vm.start-order-timeout.shutdown": "VM {name} has waited in vain for {others} to be off, and shuts down anyway",
+        "vm.start-order-timeout.start": "VM {name} timed out waiting for {others} to be ready, and starts anyway",
+        "vm.start-order-timeout.reboot": "VM {name} timed out waiting for {others} to be ready, and reboots anyway",
+        "vm.start-order-timeout.shutdown": "VM {name} timed out waiting for {others} to be off, and shuts down anyway",
     },
 )

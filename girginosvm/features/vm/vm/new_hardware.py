@@ -108,7 +108,7 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     firewall: Annotated[
         Literal["auto", "open", "web", "db", "ssh-only", "locked"],
         field(
-            "Preset of the firewall; auto: the default, or else that of the network.",
+            "Preset of the firewall; auto: the default preset, or else the preset of the network.",
             since=2,
             form={"group": "network"},
         ),
@@ -125,8 +125,8 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     full_copy: Annotated[
         bool,
         field(
-            "Copy the whole image, so that the disk does not need it later. Default: a linked clone; on LVM always "
-            "a copy.",
+            "Copy the whole image, so that the disk does not depend on the image. Default: a linked clone; on "
+            "LVM always a copy.",
             form={"group": "size"},
         ),
     ] = False
@@ -139,16 +139,18 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     tpm: Annotated[bool, field("Add a virtual TPM 2.0.", since=2, form={"group": "what"})] = False
     os: Annotated[
         Literal["auto", "linux", "windows"],
-        field("System of the guest; auto: that of the image.", since=3, form={"group": "devices"}),
+        field("Operating system of the guest; auto: as set for the image.", since=3, form={"group": "devices"}),
     ] = "auto"
     disk_bus: Annotated[
         Literal["auto", "virtio", "sata"],
-        field("Disk bus; sata needs no virtio driver; auto: that of the image.", since=3, form={"group": "devices"}),
+        field("Disk bus; sata needs no virtio driver; auto: as set for the image.", since=3, form={"group": "devices"}),
     ] = "auto"
     nic_model: Annotated[
         Literal["auto", "virtio", "e1000e"],
         field(
-            "Interface model; e1000e needs no virtio driver; auto: as the image.", since=3, form={"group": "devices"}
+            "Interface model; e1000e needs no virtio driver; auto: as set for the image.",
+            since=3,
+            form={"group": "devices"},
         ),
     ] = "auto"
     second_iso: Annotated[
@@ -172,7 +174,8 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     nested: Annotated[
         bool | None,
         field(
-            "Nested virtualization: the guest can run VMs of its own. Default: as the plan, else off in a new cluster.",
+            "Nested virtualization: the guest can run VMs of its own. Default: the setting of the plan; without "
+            "one, off in a new cluster.",
             since=5,
             form={"group": "size"},
         ),
@@ -283,7 +286,7 @@ class NewVmFields(Command, frozen=True, kw_only=True):
         ),
     ] = 0
     extra_backups: Annotated[
-        ExtraBackups, field("Backups on request beyond those of the plan.", since=4, form={"group": "order"})
+        ExtraBackups, field("On-demand backups beyond those that the plan includes.", since=4, form={"group": "order"})
     ] = 0
 
 

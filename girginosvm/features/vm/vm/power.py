@@ -31,10 +31,10 @@ from girginosvm.state.tx import Tx
     levels=(1, 2),
 )
 class StartVm(Command, frozen=True, kw_only=True):
-    """A paused VM is resumed, and a hibernated VM continues from its saved memory. If the VM's node is unreachable,
-    the VM is started when the node is back, and earlier requests to shut it down, reboot it or delete it are
-    cancelled. `vm recover` runs it on another node.
-    A start of one VM does not wait for its start order, and ends such a wait."""
+    """A paused VM is resumed, and a hibernated VM continues from its saved memory. If the VM's node is unreachable, the
+    VM is started when the node is back, and earlier requests to shut it down, reboot it or delete it are cancelled. `vm
+    recover` runs it on another node. Starting a single VM ignores its start order, even if the VM is already waiting
+    for other VMs."""
 
     vm: VmRef
 

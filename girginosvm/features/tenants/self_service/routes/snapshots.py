@@ -45,7 +45,7 @@ class CreateOwnSnapshot(TenantCommand, frozen=True, kw_only=True):
     name: Annotated[
         str,
         field(
-            "Name of the snapshot; empty: the time.",
+            "Name of the snapshot; empty: a name made from the current time.",
             pattern=f"^$|{IMAGE_NAME_PATTERN}",
             pattern_help="letters, digits and . _ -, a letter or digit at both ends, at most 63 characters",
             max_length=63,

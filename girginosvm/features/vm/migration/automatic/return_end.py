@@ -29,11 +29,11 @@ _LOOK_AGAIN_MS: Final = 5000
     levels=(5,),
 )
 class EndReturn(Command, frozen=True, kw_only=True):
-    """Sent by the node that the VM had left."""
+    """Cancels the planned return of a VM. Sent by the VM's former node."""
 
     vm: VmId
     node: Node
-    why: Annotated[Message, field("What keeps the VM away.")]
+    why: Annotated[Message, field("Why the VM cannot return.")]
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)

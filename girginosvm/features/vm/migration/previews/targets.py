@@ -39,7 +39,7 @@ class MigrationTargets(msgspec.Struct, frozen=True):
     response=MigrationTargets,
 )
 class ListMigrationTargets(Query, frozen=True, kw_only=True):
-    """Nothing is reserved, so the migration checks its target again. A VM that cannot move to any node, such as an
+    """This list reserves nothing, so a migration checks its target again. A VM that cannot move to any node, such as an
     adopted one, gets the error that its migration would get."""
 
     vm: VmRef

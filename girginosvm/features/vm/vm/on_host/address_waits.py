@@ -60,7 +60,7 @@ async def _wait(
     while not await is_done():
         if context.clock.monotonic_ms() >= deadline_ms:
             detail = phrase(
-                "the host still uses {addresses}, which therefore stays with its VM; girginosvm doctor says why",
+                "the host still uses {addresses}, so the address stays assigned to its VM; girginosvm doctor says why",
                 addresses=", ".join(sorted(leases)[:4]),
             )
             raise HostError("bridge-failed", detail)

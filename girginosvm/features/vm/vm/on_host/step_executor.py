@@ -88,8 +88,9 @@ class StepExecutor:
             raise HostError("disk-full", detail)
         if isinstance(step, plans.LostLock):
             detail = phrase(
-                "the VM is paused because its disks refuse it; if its node was cut off from the NFS server, it has "
-                "lost their locks, and needs: girginosvm vm stop {name} --force; girginosvm vm start {name}",
+                "the VM is paused because access to its disks is denied; if its node was cut off from the NFS "
+                "server, the VM has lost its disk locks and must be restarted: girginosvm vm stop {name} --force; "
+                "girginosvm vm start {name}",
                 name=vm.name,
             )
             raise HostError("volume-failed", detail)
@@ -107,8 +108,9 @@ class StepExecutor:
             replica.vm == vm.id and replica.is_usable for replica in await self._context.host.replicas.observe()
         ):
             detail = phrase(
-                "the VM is paused because it reaches no up-to-date copy of its disks; a copy returns by itself when "
-                "its full pool has space, and after another error with: girginosvm ha repair {name}",
+                "the VM is paused because it cannot reach an up-to-date copy of its disks; if a pool is full, the "
+                "copy is attached again as soon as there is free space; after any other error, run: girginosvm ha "
+                "repair {name}",
                 name=vm.name,
             )
             raise HostError("replica-detached", detail)

@@ -153,7 +153,7 @@ def test_anti_affinity_group_is_listed_and_contradicts_together(engine):
     [
         ({}, "exactly one of"),
         ({"apart": True, "on": ("n2",)}, "exactly one of"),
-        ({"apart": True, "tags": ()}, "to select its VMs"),
+        ({"apart": True, "tags": ()}, "must select its VMs"),
         ({"on": ("n9",)}, "no node has the name or the tag n9"),
         ({"not_on": ("h1", "n2", "n3"), "soft": True}, "allows no node"),
     ],
@@ -238,5 +238,5 @@ def test_new_vm_cannot_make_two_rules_contradict_each_other(engine):
 
 
 def test_empty_project_beside_a_tag_is_refused():
-    with pytest.raises(Problem, match="would not limit"):
+    with pytest.raises(Problem, match="would not restrict"):
         CreatePlacementRule(name="rule", tags=APP, projects=(), apart=True).validate()

@@ -117,7 +117,7 @@ def test_preview_counts_the_snapshots_that_then_stay_whole_on_the_source(change)
         await step(run, "AddPool", name="thin", volume_group="vg0", thin_pool="tp0")
         await take_snapshot(run, "old")
         await change(run)
-        assert f"without {len(nodes_of_snapshots(run))} of its snapshots" in preview(run)
+        assert f"{len(nodes_of_snapshots(run))} of its snapshots stay" in preview(run)
         assert await run.do("MigrateVm", vm="web") == ""
         await until(run, lambda: run.find_vm("web").node == "h2")
         assert set(nodes_of_snapshots(run).values()) == {("h1",)}

@@ -31,4 +31,4 @@ def test_vm_starts_when_the_port_of_the_other_guest_opens(host: LabHost, tiny: P
     assert node.find_vm("web")["start_wait"]["vms"] == ["db"]
     guest.run("httpd -p 5432 -h /www")
     wait_until(lambda: node.find_vm("web")["state"] == "running", 60, "the start after the port has opened")
-    assert "in vain" not in node.run_text("event", "list")
+    assert "timed out waiting" not in node.run_text("event", "list")

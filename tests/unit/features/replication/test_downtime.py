@@ -90,7 +90,7 @@ def test_health_from_before_the_return_of_a_host_does_not_count(engine, pool):
         ask_ceph(engine, pool, node)()
     assert ask_ceph(engine, pool, NODE)() is None, "the same answer is no news"
     engine.run(ReportReachability(node="n2", away=True))
-    assert "may not have noticed yet that n2 is away" in answer(engine).obstacles[0].detail
+    assert "may not have noticed yet that n2 is unreachable" in answer(engine).obstacles[0].detail
     engine.ahead_ms = 61_000
     add_node(engine, "n3")
     assert codes(engine) == []

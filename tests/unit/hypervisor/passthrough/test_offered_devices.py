@@ -52,7 +52,7 @@ def test_gpu_goes_to_a_vm_with_its_sound_and_without_its_bridge(tmp_path):
     ("pci_class", "facts", "reason"),
     [
         ("0302", {"group": None}, "IOMMU of the host is off"),
-        ("0302", {"driver": "nvidia"}, "driver nvidia has it"),
+        ("0302", {"driver": "nvidia"}, "bound to the host's driver nvidia"),
         ("0300", {"boot_vga": 1}, "console"),
         ("0108", {"child": "nvme/nvme0"}, "disk nvme0"),
         ("0c04", {"child": "fc_host/host3"}, "host3"),
@@ -78,7 +78,7 @@ def test_card_is_free_only_without_a_driver_of_the_host(tmp_path, pci_class):
 def test_idle_port_is_detached_on_request_until_the_other_one_of_its_group_joins_a_bond(tmp_path):
     add(tmp_path, FIRST, "0200", group=0, driver="igb", child="net/eth0")
     other = add(tmp_path, SECOND, "0200", group=0, driver="igb", child="net/eth1")
-    assert "driver igb has it" in reasons(tmp_path)[FIRST]
+    assert "network driver igb;" in reasons(tmp_path)[FIRST]
     assert reasons(tmp_path, detaches=True)[FIRST] == ""
     link(other / "upper_bond0", tmp_path / "devices/virtual/net/bond0")
     assert reasons(tmp_path, detaches=True)[FIRST] == f"it shares its IOMMU group with {SECOND}, which the host uses"

@@ -39,9 +39,9 @@ R = TypeVar("R", bound=Request)
 class ReadOptions(Request, frozen=True, kw_only=True):
     """Options of all requests that read a list or an object."""
 
-    fresh: Annotated[bool, field("Read the newest state of the cluster, not that of this node. Requires a quorum.")] = (
-        False
-    )
+    fresh: Annotated[
+        bool, field("Read the newest state of the cluster, not this node's possibly older copy. Requires a quorum.")
+    ] = False
     fields: Annotated[str, field("Only these fields, separated by commas.", max_length=500)] = ""
 
 

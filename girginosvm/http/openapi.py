@@ -263,7 +263,7 @@ def _responses(kind: type[Request], schema: Any, operation_schema: Any) -> dict[
         description = "The operation, which has ended within the time of `Prefer: wait`. It may have failed."
         responses[200] = _response(kind, operation_schema) | {"description": description}
     if _has_etag(kind):
-        responses[304] = {"description": "The ETag is still that of `If-None-Match`."}
+        responses[304] = {"description": "The ETag still matches `If-None-Match`."}
     problem = {"application/problem+json": {"schema": {"$ref": _REF.format(name="Problem")}}}
     error = {"description": "An error (RFC 9457).", "content": problem}
     return {str(status): responses[status] for status in sorted(responses)} | {"default": error}

@@ -367,7 +367,9 @@ def idempotency_key(request: web.Request, kind: type[Request]) -> str:
             "{method} {path} does not support Idempotency-Key", method=kind.action.method, path=kind.action.path
         )
         raise Invalid(
-            "key-meaningless", detail, hint=phrase("send it without the key; check the result before a repetition")
+            "key-meaningless",
+            detail,
+            hint=phrase("send the request without the key; before you repeat it, check whether the change was made"),
         )
     return key
 

@@ -63,7 +63,7 @@ class TenantStreams:
             timeout=1, heartbeat=websocket.HEARTBEAT_S, max_msg_size=websocket.MAX_MESSAGE_BYTES, compress=False
         )
         if not socket.can_prepare(request).ok:
-            raise Invalid("request-invalid", phrase("this URL is that of a WebSocket"))
+            raise Invalid("request-invalid", phrase("this URL accepts only WebSocket connections"))
         await socket.prepare(request)
         try:
             channel: Channel = (await self._backend.handle(resolved, tenant, idempotency_key="")).value

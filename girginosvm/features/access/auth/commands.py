@@ -192,8 +192,9 @@ def schedules_of(tx: Tx, email: str) -> tuple[RemainingSchedule, ...]:
 )
 class DisableUser(Command, frozen=True, kw_only=True):
     """The user cannot sign in any more. Ends all sessions of the user, and revokes the API and join tokens that the
-    user created. Schedules of the user keep running, and are listed. The last local administrator cannot be
-    locked."""
+    user created. The user's schedules keep running, and the answer lists them. The last local administrator cannot be
+    disabled.
+    """
 
     user: UserRef
     keep_tokens: Annotated[bool, field("Do not revoke the tokens that this user created.", since=2)] = False
@@ -203,7 +204,7 @@ class DisableUser(Command, frozen=True, kw_only=True):
         if is_last_administrator(tx, account):
             raise SafetyCheckFailed(
                 "last-administrator",
-                phrase("cannot lock {email}: this is the last active administrator", email=account.email),
+                phrase("cannot disable {email}: this is the last active administrator", email=account.email),
             )
         tx.execute("UPDATE user SET disabled = 1 WHERE id = ?", (self.user,))
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
@@ -252,7 +253,8 @@ class EnableUser(Command, frozen=True, kw_only=True):
 )
 class UnlockUser(Command, frozen=True, kw_only=True):
     """After too many wrong passwords or codes, sign-in is blocked for 15 minutes. This command allows it again at once,
-    from all addresses. For a user who was locked with `user set --no-enabled`, run `user set --enabled`."""
+    from all addresses. For a user who was disabled with `user set --no-enabled`, run `user set --enabled`.
+    """
 
     user: UserRef
 

@@ -277,7 +277,7 @@ class Login(AgentRequest, frozen=True, kw_only=True):
     email: Annotated[str, field("E-mail address, or the name in an LDAP directory.", max_length=254)]
     password: Annotated[str, field("Password.", max_length=256, secret="hash")]
     code: Annotated[str, field("Code from the authenticator app, or a recovery code.", max_length=100)] = ""
-    provider: Annotated[str, field("LDAP provider to ask; default: it follows from the name.", max_length=63)] = ""
+    provider: Annotated[str, field("LDAP provider to ask; default: chosen by the sign-in name.", max_length=63)] = ""
     assertion: Assertion = ""
 
 

@@ -70,8 +70,9 @@ class ShowSignInSettings(Query, frozen=True, kw_only=True):
     examples=("girginosvm auth set --session-length 2h", "girginosvm auth set --require-totp admin,operator"),
 )
 class SetSignInSettings(Command, frozen=True, kw_only=True):
-    """What you leave out stays. Both settings also apply to open sessions: a user who lacks a required second factor
-    can do nothing but set it up. API tokens and users of OpenID Connect providers need none."""
+    """Settings that you leave out do not change. Both settings also apply to open sessions: a user who lacks a required
+    second factor can do nothing but set it up. API tokens and users of OpenID Connect providers need none.
+    """
 
     session_length: Annotated[
         Annotated[str, field("", max_length=20)] | None, field("How long a session lasts, from 10m to 24h.")

@@ -66,6 +66,10 @@ def check_not_own_account(tx: Tx, email: str) -> None:
     if tx.actor.kind == "token" and tx.actor.name in tokens_created_by(tx, email):
         raise Forbidden(
             "own-account",
-            phrase("the token {actor} cannot unlock {email}: this user created it", actor=tx.actor.name, email=email),
+            phrase(
+                "the token {actor} cannot enable {email}, because this user created the token",
+                actor=tx.actor.name,
+                email=email,
+            ),
             hint=phrase("ask another administrator, or run the command as root on a node"),
         )

@@ -86,7 +86,8 @@ class RemoveUser(Command, frozen=True, kw_only=True):
         _require_other_administrator(tx, account)
         if account.disabled and find_external_user(tx, account.id):
             detail = phrase(
-                "cannot delete {email}: the locked user could then sign in through the identity provider again",
+                "cannot delete {email}: the user is disabled, and could sign in through the identity provider "
+                "again after the deletion",
                 email=account.email,
             )
             hint = phrase(
@@ -103,6 +104,8 @@ def _require_other_administrator(tx: Tx, account: Account) -> None:
     if is_last_administrator(tx, account):
         raise SafetyCheckFailed(
             "last-administrator",
-            phrase("{email} has to stay an administrator: no other local one can sign in", email=account.email),
-            hint=phrase("create another one first: girginosvm user create EMAIL --role admin"),
+            phrase(
+                "{email} has to stay an administrator: no other local administrator can sign in", email=account.email
+            ),
+            hint=phrase("create another administrator first: girginosvm user create EMAIL --role admin"),
         )

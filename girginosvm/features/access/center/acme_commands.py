@@ -36,12 +36,15 @@ class AcmeRequest(Command, frozen=True, kw_only=True):
     """The fields of a request for a certificate. Its preflight check replaces it by the command with the account."""
 
     email: Annotated[
-        str, field("E-mail address for messages of the CA. Default: none, or the present one.", max_length=254)
+        str,
+        field(
+            "E-mail address for messages from the CA. Default: the address that is already set, if any.", max_length=254
+        ),
     ] = ""
     directory: Annotated[
         str,
         field(
-            "URL of the CA's directory. Default: the present one, or Let's Encrypt.",
+            "URL of the CA's ACME directory. Default: the URL that is already set, or else Let's Encrypt.",
             pattern=r"^(https://[^\s/]+(/[!-~]*)?)?$",
             pattern_help="an https URL",
             max_length=500,

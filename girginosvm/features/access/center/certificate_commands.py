@@ -34,7 +34,8 @@ _MAX_PEM_CHARS: Final = 100_000
 )
 class SetCertificate(Command, frozen=True, kw_only=True):
     """Browsers and programs then trust the centers without importing the cluster's CA. All centers get the certificate,
-    which replaces the previous one. Set the new one before it expires."""
+    which replaces the previous one. It is not renewed automatically, so set a new certificate before it expires.
+    """
 
     cert: Annotated[
         str,

@@ -66,7 +66,7 @@ def _state_of(center: DesiredCenter) -> str:
     response=CertificateState,
 )
 class ShowCertificate(Query, frozen=True, kw_only=True):
-    """Its names, its issuer, where it comes from, and until when it is valid."""
+    """Shows the certificate's names, issuer, source and expiry date."""
 
     etag_rows = (("center_certificate", "one"), ("center_acme", "one"))
 

@@ -41,7 +41,7 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
     if (vm := getattr(request, "vm", "")) and customer_of_vm(db, vm) is None:
         raise NotFound("vm-missing", phrase("the role billing sees only the VMs of customers"))
     if getattr(request, "delete_protection", None) is False:
-        raise Forbidden("permission-missing", phrase("the role billing cannot end a protection against deletion"))
+        raise Forbidden("permission-missing", phrase("the role billing cannot remove the protection against deletion"))
     if getattr(request, "mac", ""):  # that of a router or a host would draw the traffic of others
         raise Forbidden("permission-missing", phrase("the role billing cannot choose a MAC address"))
     if getattr(request, "nested", None):

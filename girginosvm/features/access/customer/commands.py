@@ -50,12 +50,13 @@ def _require_free_external_id(tx: Tx, external_id: str) -> None:
     examples=("girginosvm customer create --name acme --email ops@acme.io",),
 )
 class CreateCustomer(Command, frozen=True, kw_only=True):
-    """The project gets the name of the customer, unless you choose another one. It has to be new: to give an existing
-    project to a customer, use `project set --customer`."""
+    """The project gets the name of the customer, unless you choose another name. The project must not exist yet: to
+    give an existing project to a customer, use `project set --customer`.
+    """
 
     name: Annotated[Name, field("Name of the customer.")]
     email: Annotated[Email, field("E-mail address of the customer.")]
-    project: Annotated[Name | None, field("Name of its first project; default: that of the customer.")] = None
+    project: Annotated[Name | None, field("Name of its first project; default: the customer's name.")] = None
     external_id: _ExternalId = ""
     self_service: _SelfService = False
     require_second_factor: _SecondFactor = False
@@ -66,8 +67,8 @@ class CreateCustomer(Command, frozen=True, kw_only=True):
         _require_free_external_id(tx, external_id)
         _require_free_name(tx, self.name)
         hint = phrase(
-            "name another first project with --project; then give the existing one to the customer, if it is theirs: "
-            "girginosvm project set {project} --customer {name}",
+            "choose another name for the customer's first project with --project; if the existing project "
+            "should belong to the customer, then run: girginosvm project set {project} --customer {name}",
             project=project,
             name=self.name,
         )
@@ -103,7 +104,7 @@ class CreateCustomer(Command, frozen=True, kw_only=True):
     examples=("girginosvm customer set acme --self-service",),
 )
 class ChangeCustomer(Command, frozen=True, kw_only=True):
-    """What is left out stays as it is. With a new name, its projects keep theirs."""
+    """Settings that you leave out do not change. Renaming a customer does not rename its projects."""
 
     customer: CustomerRef
     name: Annotated[Name | None, field("New name of the customer.")] = None
@@ -141,8 +142,10 @@ class ChangeCustomer(Command, frozen=True, kw_only=True):
     destructive=True,
 )
 class RemoveCustomer(Command, frozen=True, kw_only=True):
-    """Its tenants and its quota are deleted, too. It is refused as long as one of its projects has VMs, networks,
-    retained disks or backups. To keep those, take the project from the customer first: `project set --customer ""`."""
+    """Its tenants and its quota are deleted, too. The deletion is refused while one of its projects has VMs, networks,
+    retained disks or backups. To keep these objects, take the project from the customer first: `project set --customer
+    ""`.
+    """
 
     customer: CustomerRef
 

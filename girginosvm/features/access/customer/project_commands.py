@@ -68,7 +68,8 @@ class CreateProject(Command, frozen=True, kw_only=True):
 )
 class ChangeProject(Command, frozen=True, kw_only=True):
     """The customer gets everything in the project: VMs, networks, retained disks and backups. `project show` counts
-    them. The defaults of a project come before those of a plan and of the cluster."""
+    them. A project's defaults take precedence over the defaults of a plan and of the cluster.
+    """
 
     project: ProjectRef
     customer: Annotated[
@@ -119,8 +120,9 @@ class ChangeProject(Command, frozen=True, kw_only=True):
     destructive=True,
 )
 class RemoveProject(Command, frozen=True, kw_only=True):
-    """It is refused as long as the project has VMs, networks, retained disks or backups. So a later project of the same
-    name begins empty."""
+    """The deletion is refused while the project has VMs, networks, retained disks or backups. A later project of the
+    same name therefore inherits nothing.
+    """
 
     project: ProjectRef
 

@@ -39,8 +39,9 @@ MAX_GRANTS: Final = 200  # of one holder, and in one project
     ),
 )
 class GrantAccess(Command, frozen=True, kw_only=True):
-    """Replaces an earlier grant in this project. A role in the whole cluster stays; with the role `none` there, users
-    and tokens see only their projects. Members of a group get a new grant at their next sign-in."""
+    """Replaces an earlier grant in this project. The role in the whole cluster does not change. Users and tokens whose
+    role in the cluster is `none` see only their projects. Members of a group get a new grant at their next sign-in.
+    """
 
     who: Who
     project: ProjectRef
@@ -77,7 +78,7 @@ class GrantAccess(Command, frozen=True, kw_only=True):
     "POST /v1/access/revoke",
     cli="access revoke",
     permission="access.change",
-    summary="Take the role in a project from a user, group or API token",
+    summary="Revoke the role of a user, group or API token in a project",
     audit="take the role in {project} from {who}",
     response=AccessChanged,
     levels=(4,),
@@ -85,7 +86,9 @@ class GrantAccess(Command, frozen=True, kw_only=True):
     examples=("girginosvm access revoke ada@example.org --project shop",),
 )
 class RevokeAccess(Command, frozen=True, kw_only=True):
-    """Takes effect at once, also in open sessions and consoles. Schedules, and keys and passwords in guests, stay."""
+    """Takes effect at once, even in open sessions and consoles. It does not remove schedules, or keys and passwords in
+    guests.
+    """
 
     who: Who
     project: ProjectRef

@@ -38,7 +38,9 @@ _COLUMNS: Final = {name: name for name in ("id", "who", "kind", "role", "scope",
     examples=("girginosvm access list --filter project=shop",),
 )
 class ListGrants(ListQuery, frozen=True, kw_only=True):
-    """Administrators of the cluster also see the roles that hold in all projects. Those of a project see its grants."""
+    """Administrators of a project see the grants in that project. Administrators of the cluster also see the roles that
+    apply to all projects.
+    """
 
     def fetch(self, reader: Reader) -> Grants:
         sql = _IN_PROJECTS if reader.row_filter else _IN_PROJECTS + _IN_CLUSTER.format(now=reader.log_time_ms)
@@ -60,7 +62,7 @@ class ListGrants(ListQuery, frozen=True, kw_only=True):
     examples=("girginosvm access explain ada@example.org shop/web01",),
 )
 class ExplainAccess(AgentRequest, frozen=True, kw_only=True):
-    """The groups of a user are those of the user's last sign-in."""
+    """Uses the groups that the user had at the last sign-in."""
 
     who: Who
     vm: VmRef
@@ -68,4 +70,4 @@ class ExplainAccess(AgentRequest, frozen=True, kw_only=True):
 
 @action("GET /v1/access/own", permission="self.read", summary="Show your roles in single projects", response=OwnAccess)
 class ShowOwnAccess(AgentRequest, frozen=True, kw_only=True):
-    """Tells a client which requests are worth offering."""
+    """A client can use the answer to offer only the actions that you may run."""

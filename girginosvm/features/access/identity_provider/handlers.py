@@ -55,7 +55,7 @@ async def check_provider(
     settings, secret = provider.settings, context.decrypt(provider.sealed_secret)
     result = CheckedProvider(name=provider.name, server=settings.server, node=context.node_name)
     if request.user and provider.kind == "oidc":
-        raise invalid("user", phrase("a provider of the kind {kind} does not have it", kind=provider.kind))
+        raise invalid("user", phrase("this option does not apply to a provider of the kind {kind}", kind=provider.kind))
     try:
         if provider.kind == "ldap":
             return await _check_directory(settings, secret, request.user.strip(), result)

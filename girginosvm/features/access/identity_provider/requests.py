@@ -23,7 +23,11 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
 
     map: Annotated[
         _Lines | None,
-        field("GROUP=ROLE; repeat it for each group. The highest role counts.", flag="map-group", former_flag="map"),
+        field(
+            "GROUP=ROLE; repeat it for each group. A user in several groups gets the highest role.",
+            flag="map-group",
+            former_flag="map",
+        ),
     ] = None
     server: Annotated[
         _Line | None,
@@ -36,25 +40,36 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
         Annotated[str, field("", max_length=16_384)] | None,
         field("Certificate of the server's CA, PEM; default: the CAs that the host trusts.", file="ca-cert"),
     ] = None
-    client_id: Annotated[_Line | None, field("oidc: ID of the client that is registered there.")] = None
-    client_secret: Annotated[_Line | None, field("oidc: its secret; a public client has none.", secret="seal")] = None
+    client_id: Annotated[_Line | None, field("oidc: ID of the client that is registered at the provider.")] = None
+    client_secret: Annotated[
+        _Line | None, field("oidc: the client secret; a public client has none.", secret="seal")
+    ] = None
     scopes: Annotated[
         _Lines | None,
-        field("oidc: default: openid, profile, email, and groups if the client may have it.", separated=True),
+        field(
+            "oidc: scopes to request; default: openid, profile, email, and groups if the client may request it.",
+            separated=True,
+        ),
     ] = None
     groups_claim: Annotated[
         _Line | None, field("oidc: the claim with the groups, such as realm_access.roles; default: groups.")
     ] = None
     base_dn: Annotated[_Line | None, field("ldap: users are searched below this entry.")] = None
-    bind_dn: Annotated[_Line | None, field("ldap: the account that searches; default: anonymous.")] = None
+    bind_dn: Annotated[
+        _Line | None, field("ldap: DN of the account that searches the directory; default: anonymous.")
+    ] = None
     bind_password: Annotated[_Line | None, field("ldap: its password.", secret="seal")] = None
     user_filter: Annotated[
-        _Line | None, field("ldap: finds the user {name}; default: by uid, sAMAccountName or userPrincipalName.")
+        _Line | None,
+        field("ldap: search filter that finds the user {name}; default: by uid, sAMAccountName or userPrincipalName."),
     ] = None
     group_base_dn: Annotated[_Line | None, field("ldap: groups are below this entry; default: the base DN.")] = None
     group_filter: Annotated[
         _Line | None,
-        field("ldap: finds the groups of {dn} or {uid}; default: by memberOf, member, uniqueMember or memberUid."),
+        field(
+            "ldap: search filter that finds the groups of {dn} or {uid}; default: by memberOf, member, "
+            "uniqueMember or memberUid."
+        ),
     ] = None
     domains: Annotated[
         _Lines | None,
@@ -66,7 +81,7 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
         ),
     ] = None
     primary_group: Annotated[
-        bool | None, field("ldap: the group in a user's primaryGroupID or gidNumber counts, too.")
+        bool | None, field("ldap: also use the user's primary group (primaryGroupID or gidNumber).")
     ] = None
 
 
@@ -86,8 +101,9 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
     ),
 )
 class AddIdentityProvider(ProviderFields, frozen=True, kw_only=True):
-    """A user is created as NAME@PROVIDER at the first sign-in, and gets the role of the groups anew each time. Only
-    members of a mapped group can sign in. `auth provider test` shows whether the provider works."""
+    """A user is created as NAME@PROVIDER at the first sign-in, and each sign-in sets the user's role from the groups
+    again. Only members of a mapped group can sign in. `auth provider test` shows whether the provider works.
+    """
 
     name: Name
     kind: Annotated[ProviderKind, field("oidc: OpenID Connect; ldap: also Active Directory.")]
@@ -102,8 +118,9 @@ class AddIdentityProvider(ProviderFields, frozen=True, kw_only=True):
     examples=("girginosvm auth provider set corp --map-group vm-admins=admin --map-group vm-operators=operator",),
 )
 class SetIdentityProvider(ProviderFields, frozen=True, kw_only=True):
-    """What you leave out stays, and an empty value restores the default. `--map-group` replaces all entries. A change
-    that can affect roles ends the sessions of the provider's users."""
+    """Settings that you leave out do not change, and an empty value restores the default. `--map-group` replaces all
+    entries. A change that can affect roles ends the sessions of the provider's users.
+    """
 
     provider: ProviderRef
 
@@ -117,7 +134,7 @@ class SetIdentityProvider(ProviderFields, frozen=True, kw_only=True):
     examples=("girginosvm auth provider test corp --user ada",),
 )
 class CheckIdentityProvider(AgentRequest, frozen=True, kw_only=True):
-    """The connected node asks the provider. Run it on each node at which users sign in."""
+    """Only the connected node contacts the provider. Run the test on each node at which users sign in."""
 
     provider: ProviderRef
     user: Annotated[str, field("ldap: also show the groups and the role of this user.", max_length=254)] = ""

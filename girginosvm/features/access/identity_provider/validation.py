@@ -36,20 +36,22 @@ def with_changes(old: ProviderSettings, old_secret: str, given: Mapping[str, Any
     fields = (*_SHARED, *OWN_SETTINGS[kind], secret_name)
     for name, value in given.items():
         if value and name not in fields:
-            raise invalid(name, phrase("a provider of the kind {kind} does not have it", kind=kind))
+            raise invalid(name, phrase("this option does not apply to a provider of the kind {kind}", kind=kind))
     changes = {name: _parse(kind, name, value) for name, value in given.items() if name in fields}
     values = msgspec.structs.asdict(old) | {"map": old.roles, secret_name: old_secret} | changes
     for name in _NEEDED[kind]:
         if not values[name]:
-            raise invalid(name, phrase("a provider of the kind {kind} needs it", kind=kind))
+            raise invalid(name, phrase("this setting is required for a provider of the kind {kind}", kind=kind))
     secret, values["roles"] = values.pop(secret_name), values.pop("map")
     if changes.get("bind_dn") == "" and secret_name not in changes:
         secret = ""
     if kind == "ldap" and bool(values["bind_dn"]) != bool(secret):
-        raise invalid("bind_dn" if secret else secret_name, phrase("a sign-in needs a user and a password"))
+        raise invalid(
+            "bind_dn" if secret else secret_name, phrase("the search account needs both a bind DN and a password")
+        )
     # Nobody can read a stored secret, so nobody may have it sent to a server of their choice either.
     if values["server"] != old.server and secret and secret_name not in changes:
-        raise invalid(secret_name, phrase("give it again for the new server"))
+        raise invalid(secret_name, phrase("enter this secret again, because the server has changed"))
     return ProviderSettings(**values), secret
 
 

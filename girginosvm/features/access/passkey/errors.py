@@ -36,7 +36,8 @@ def needs_password_once() -> Forbidden:
 def verification_not_trusted() -> Forbidden:
     """Return the error for a passkey whose PIN may have been set by a person other than its owner."""
     detail = phrase(
-        "this passkey does not work alone yet: use it once after your password, or after a link if you have none"
+        "this passkey does not work alone yet: use it once after entering your password, or after opening "
+        "a sign-in link if you have no password"
     )
     return Forbidden("passkey-refused", detail)
 
@@ -45,7 +46,7 @@ def counter_failed() -> Forbidden:
     """Return the error for a signature whose counter has not grown."""
     return Forbidden(
         "passkey-refused",
-        phrase("the counter of this passkey has not grown, so someone may have a copy of it"),
+        phrase("the signature counter of this passkey has not increased, so the passkey may have been copied"),
         hint=phrase("sign in another way, and delete this passkey"),
     )
 

@@ -54,7 +54,7 @@ class PasskeyLogin(AgentRequest, frozen=True, kw_only=True):
     response=PasskeyOptions,
 )
 class BeginPasskey(ConfirmedRequest, frozen=True, kw_only=True):
-    """Needs what your sign-in needs. Give the answer to `navigator.credentials.create`."""
+    """Requires the same credentials as your sign-in. Give the answer to `navigator.credentials.create`."""
 
     origin: Origin
     name: PasskeyName
@@ -62,7 +62,9 @@ class BeginPasskey(ConfirmedRequest, frozen=True, kw_only=True):
 
 @action("POST /v1/auth/passkeys", permission="self.passkey", summary="Add a passkey", response=AddedPasskey, status=201)
 class AddPasskey(AgentRequest, frozen=True, kw_only=True):
-    """Works once, in the session that has begun it. From now on your password alone does not sign in."""
+    """Works once, in the session that began to add the passkey. From now on, your password alone is not enough to sign
+    in.
+    """
 
     name: PasskeyName
     attestation: Attestation
@@ -77,7 +79,9 @@ class AddPasskey(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm user passkey list --user ada@example.org",),
 )
 class ListPasskeys(AgentRequest, frozen=True, kw_only=True):
-    """A passkey is usable while its host is the name of a center. Passkeys are added in the panel."""
+    """A passkey works only while a center has the host name for which the passkey was added. Passkeys are added in the
+    panel.
+    """
 
     user: OtherUser = ""
 
@@ -91,7 +95,7 @@ class ListPasskeys(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm user passkey set laptop --name old-laptop --user ada@example.org",),
 )
 class RenamePasskey(AgentRequest, frozen=True, kw_only=True):
-    """The name on its device stays."""
+    """The name that the device shows for the passkey does not change."""
 
     passkey: PasskeyRef
     name: PasskeyName
@@ -108,7 +112,8 @@ class RenamePasskey(AgentRequest, frozen=True, kw_only=True):
 )
 class DeletePasskey(ConfirmedRequest, frozen=True, kw_only=True):
     """Ends the user's other sessions. Without another passkey or an authenticator app, the password alone then signs
-    in. Signed-in users give their password and a code; root names the user."""
+    in. A signed-in user must give the password and a code. Root on a node names the user with `--user` instead.
+    """
 
     passkey: PasskeyRef
     user: OtherUser = ""
@@ -123,8 +128,9 @@ class DeletePasskey(ConfirmedRequest, frozen=True, kw_only=True):
     examples=("girginosvm user recovery-codes --passkey --user ada@example.org",),
 )
 class ReplacePasskeyCodes(ConfirmedRequest, frozen=True, kw_only=True):
-    """Shows ten new recovery codes. The old ones stop working. Signed-in users give their password and a code; root
-    names the user."""
+    """Shows ten new recovery codes. The old ones stop working. A signed-in user must give the password and a code. Root
+    on a node names the user with `--user` instead.
+    """
 
     user: OtherUser = ""
 

@@ -35,8 +35,9 @@ _MAX_PEM_CHARS: Final = 100_000
     examples=("girginosvm portal certificate set --cert fullchain.pem --key privkey.pem",),
 )
 class SetPortalCertificate(Command, frozen=True, kw_only=True):
-    """The portal uses it on all centers for new connections. It ends the orders by ACME, so set the next
-    one before it expires."""
+    """The portal uses it on all centers for new connections. Automatic renewal by ACME ends, so set a new certificate
+    before this one expires.
+    """
 
     cert: Annotated[
         str,

@@ -34,7 +34,7 @@ _MAX_LOGO_KIB: Final = 128
     examples=("girginosvm portal enable --public-url https://portal.example.net:1998",),
 )
 class EnablePortal(Command, frozen=True, kw_only=True):
-    """There the users of customers manage their own VMs. Repeat the command to change the URL."""
+    """In the portal, tenants (the users of customers) manage their own VMs. Repeat the command to change the URL."""
 
     public_url: Annotated[
         str,
@@ -100,8 +100,9 @@ class DisablePortal(Command, frozen=True, kw_only=True):
     ),
 )
 class ChangePortal(Command, frozen=True, kw_only=True):
-    """What is not given stays as it is, and an empty value removes a setting. Everybody who opens the portal sees its
-    name, logo, colour and support contact."""
+    """Settings that you leave out do not change, and an empty value removes a setting. Everybody who opens the portal
+    sees its name, logo, colour and support contact.
+    """
 
     name: Annotated[str | None, field("Name that customers see, such as that of your company.")] = None
     colour: Annotated[str | None, field("Colour of buttons and links, such as #0f766e.")] = None
@@ -208,7 +209,7 @@ def _parse_logo(text: str) -> str:
     except ValueError:
         image = b""
     if text and not logo_media_type(image):
-        raise _invalid("logo", phrase("the logo is no PNG, JPEG or WebP image; convert an SVG file to PNG"))
+        raise _invalid("logo", phrase("the logo is not a PNG, JPEG or WebP image; convert an SVG file to PNG"))
     if len(image) > _MAX_LOGO_KIB * 1024:
         raise _invalid("logo", phrase("the logo is larger than {maximum} KiB", maximum=_MAX_LOGO_KIB))
     return base64.b64encode(image).decode()

@@ -21,7 +21,9 @@ class _ListedCenter(service.PortalReport, frozen=True, kw_only=True):
     response=PortalStatus,
 )
 class ShowPortal(Query, frozen=True, kw_only=True):
-    """Its URL, name, colour and certificate, and what each center has last reported about its process."""
+    """Shows the portal's URL, name, colour and certificate, and the state of its process as each center last reported
+    it.
+    """
 
     etag_rows = (("portal", "one"), ("portal_certificate", "one"), ("strict_contracts", "one"), ("portal_acme", "one"))
 

@@ -37,7 +37,9 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
     ) = None
     addresses: Annotated[int, field("Number of public IPv4 addresses.", ge=0, le=10**7)] | None = None
     snapshots: Annotated[int, field("Number of snapshots.", ge=0, le=10**8)] | None = None
-    backups: Annotated[int, field("Number of backups, without those of policies.", ge=0, le=10**8)] | None = None
+    backups: (
+        Annotated[int, field("Number of backups, not counting the backups that policies make.", ge=0, le=10**8)] | None
+    ) = None
     vpcs: Annotated[int, field("Number of VPCs.", ge=0, le=10**7)] | None = None
     unlimited: Annotated[tuple[_Removable, ...], field("A limit to remove.", max_length=9)] = ()
     devices: Annotated[_Devices | None, field("Number of PCI and USB devices of hosts.", since=2)] = None
@@ -106,7 +108,8 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
 )
 class SetQuota(_QuotaChange, frozen=True, kw_only=True):
     """Other limits stay as they are. 0 allows nothing. A limit below the present use only prevents growth. A request
-    has to fit into the quota of its project and into that of its customer."""
+    has to fit into both the project's quota and the customer's quota.
+    """
 
     customer: OptionalCustomer = ""
     project: OptionalProject = ""

@@ -83,7 +83,7 @@ def find_owner(db: Database, customer: str, project: str) -> Owner:
     examples=("girginosvm quota show --customer acme", "girginosvm quota show --project acme-test"),
 )
 class ShowQuota(Query, frozen=True, kw_only=True):
-    """Stopped VMs count. The disk space includes snapshots and retained disks."""
+    """The use includes stopped VMs. The disk space includes snapshots and retained disks."""
 
     customer: OptionalCustomer = ""
     project: OptionalProject = ""
@@ -99,7 +99,7 @@ class ShowQuota(Query, frozen=True, kw_only=True):
     response=Quota,
 )
 class ShowCustomerQuota(Query, frozen=True, kw_only=True):
-    """The use is that of all its projects."""
+    """The use is the total of all the customer's projects."""
 
     etag_rows = (("quota", "customer"),)
 
@@ -144,7 +144,7 @@ def default_quota(db: Database) -> Quota:
     response=Quota,
 )
 class ShowDefaultQuota(Query, frozen=True, kw_only=True):
-    """A new cluster has one. A cluster that was upgraded from 0.3.0 has none, until you set it."""
+    """A new cluster has a default quota. A cluster that was upgraded from 0.3.0 has none, until you set it."""
 
     etag_rows = (("default_quota", "one"),)
 

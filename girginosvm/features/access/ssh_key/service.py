@@ -62,7 +62,11 @@ def saving_command(customer: str, pasted: str, name: str, saved: list[SavedKey])
     """Return the command that adds one pasted key to ``saved``. Raises Invalid."""
     keys = parse_keys(tidy_pasted_keys(pasted), "/public_key")
     if len(keys) != 1:
-        detail = phrase("these are several keys; save each by itself") if keys else phrase("there is no SSH key")
+        detail = (
+            phrase("the text contains several keys; save each key separately")
+            if keys
+            else phrase("there is no SSH key")
+        )
         raise _invalid("/public_key", detail)
     name = checked_name(name) if name.strip() else _name_for(keys[0], saved)
     return SaveSshKey(customer=customer, name=name, public_key=keys[0], fingerprint=fingerprint(keys[0]))

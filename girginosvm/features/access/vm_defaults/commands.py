@@ -26,8 +26,10 @@ from girginosvm.state.tx import Tx
     examples=("girginosvm vm defaults set --pool ceph --firewall ssh-only --protection on",),
 )
 class SetVmDefaults(Command, frozen=True, kw_only=True):
-    """What you leave out stays, and existing VMs do not change. `project set` and `plan set` have the same options.
-    A new VM gets the value of its request, or else that of its project, its plan or the cluster, in this order."""
+    """Settings that you leave out do not change, and neither do existing VMs. `project set` and `plan set` have the
+    same options. A value in the request for a new VM takes precedence, followed by the default of its project, of its
+    plan, and of the cluster.
+    """
 
     pool: DefaultPool = None
     network: DefaultNetwork = None

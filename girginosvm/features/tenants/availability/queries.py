@@ -24,8 +24,9 @@ _MAX_INTERRUPTIONS: Final = 10_000
     examples=("girginosvm vm show --availability web01 --month 2027-01",),
 )
 class ShowVmAvailability(Query, frozen=True, kw_only=True):
-    """Only maintenance and failures lower the percentage. A time that the cluster cannot account for is unknown, and
-    counts neither way. CSV has the interruptions."""
+    """Only maintenance and failures lower the percentage. Time in which the state of the VM is unknown counts neither
+    as uptime nor as downtime. The CSV format lists the interruptions.
+    """
 
     computes_long = True
 
@@ -46,8 +47,9 @@ class ShowVmAvailability(Query, frozen=True, kw_only=True):
     examples=("girginosvm customer show --availability acme --month 2027-01 --format csv",),
 )
 class ShowCustomerAvailability(Query, frozen=True, kw_only=True):
-    """Each VM counts for as long as it was the customer's, also if it has been deleted. Only maintenance and failures
-    lower the percentage. CSV has the interruptions."""
+    """Each VM is included for the time in which it belonged to the customer, even if it has been deleted since. Only
+    maintenance and failures lower the percentage. The CSV format lists the interruptions.
+    """
 
     computes_long = True
 

@@ -25,7 +25,7 @@ def _own_statement(reader: Reader, scope: Scope, month: str) -> OwnAvailability:
     "GET /v1/availability", role=TenantRole.READER, summary="Show the availability of all VMs", response=OwnAvailability
 )
 class ShowOwnAvailability(TenantQuery, frozen=True, kw_only=True):
-    """When and why the VMs of the customer did not run in a month, also those that have been deleted since."""
+    """When and why the VMs of the customer did not run in a month, including VMs that have been deleted since."""
 
     month: Month = ""
 

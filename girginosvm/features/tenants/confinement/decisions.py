@@ -22,7 +22,7 @@ def require_work_kept(tx: Tx, vm: str, *, is_forced: bool) -> None:
     if (row := find_vm(tx, vm)) is None:
         return
     if row.deletion and _deleter(tx, vm) not in (None, tx.actor.id):
-        detail = phrase("VM {name} is being deleted at the request of somebody else", name=row.name)
+        detail = phrase("VM {name} is being deleted at the request of another user", name=row.name)
         raise Conflict("vm-doomed", detail, hint=phrase("ask an administrator"))
     if is_forced and activity.is_busy(tx, vm, activity.MIGRATION) and not _is_own_clone(tx, vm):
         detail = phrase("VM {name} or its disks are being moved", name=row.name)

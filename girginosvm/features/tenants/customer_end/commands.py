@@ -71,9 +71,11 @@ def require_may_end(db: Database, role: Role, *, include_protected: bool) -> Non
     ),
 )
 class EndCustomer(Command, frozen=True, kw_only=True):
-    """Its tenants lose their access, and its usage ends, at once. Its VMs are powered off and deleted with their disks,
-    and so are its retained disks, backups and VPCs. This cannot be undone, but `vm backup undelete` works as usual.
-    What is protected, or on an unreachable node, is deleted later; the customer stays until then. You can repeat it."""
+    """The customer's tenants lose their access at once, and no more usage is recorded. Its VMs are powered off and
+    deleted with their disks, and so are its retained disks, backups and VPCs. This cannot be undone, but `vm backup
+    undelete` works as usual. Objects that are protected or on an unreachable node are deleted later, and the customer
+    exists until then. You can repeat the command.
+    """
 
     customer: CustomerRef
     include_protected: IncludeProtected = False

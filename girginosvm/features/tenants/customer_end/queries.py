@@ -53,11 +53,11 @@ class CustomerEnd(msgspec.Struct, frozen=True, kw_only=True):
 @action(
     "GET /v1/customers/{customer}/end",
     permission="customer.read",
-    summary="Show what the end of a customer deletes, and what it waits for",
+    summary="Show what is deleted with a customer, and what delays the deletion",
     response=CustomerEnd,
 )
 class PreviewCustomerEnd(Query, frozen=True, kw_only=True):
-    """`customer delete --with-data --dry-run` shows it, also while the customer is being ended."""
+    """`customer delete --with-data --dry-run` shows this list, even while the deletion is in progress."""
 
     etag_rows = (("customer", "id"), ("project", "customer"))
 

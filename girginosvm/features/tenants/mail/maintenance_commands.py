@@ -35,8 +35,8 @@ _START: Final = field(
     "When it begins, such as 2027-01-31T22:00+03:00; without a zone: UTC.", flag="at", former_flag="from"
 )
 _END: Final = field("When it ends.", flag="until")
-_TEXT: Final = field("What customers have to expect. They get it as it is, so name no node in it.")
-_TURKISH: Final = field("The same in Turkish; default: all customers get the other text.")
+_TEXT: Final = field("What customers have to expect. The text is sent unchanged, so do not name a node in it.")
+_TURKISH: Final = field("The text in Turkish; default: all customers get the main text.")
 _Time = Annotated[str, field("", max_length=40)]
 _Text = Annotated[str, field("", max_length=2000)]
 _Names = Annotated[tuple[Annotated[str, field("", min_length=1, max_length=127)], ...], field("", max_length=500)]
@@ -106,8 +106,9 @@ def _forget_old(tx: Tx) -> None:
     ),
 )
 class AnnounceMaintenance(Command, frozen=True, kw_only=True):
-    """Each of them sees it in the portal, and gets one e-mail that names its own VMs and no node. The announcement
-    itself stops and moves no VM."""
+    """Each affected customer sees the announcement in the portal, and gets one e-mail that names the customer's own VMs
+    and no node. The announcement itself stops and moves no VM.
+    """
 
     starts_at: Annotated[_Time, _START]
     ends_at: Annotated[_Time, _END]
@@ -116,7 +117,7 @@ class AnnounceMaintenance(Command, frozen=True, kw_only=True):
     nodes: Annotated[
         _Names,
         field(
-            "It concerns the VMs on these nodes.",
+            "Nodes whose VMs the maintenance affects.",
             flag="node",
             former_flag="nodes",
             resource="node",
@@ -126,7 +127,14 @@ class AnnounceMaintenance(Command, frozen=True, kw_only=True):
     ] = ()
     vms: Annotated[
         _Names,
-        field("It concerns these VMs.", flag="vm", former_flag="vms", resource="vm", separated=True, unique=True),
+        field(
+            "VMs that the maintenance affects.",
+            flag="vm",
+            former_flag="vms",
+            resource="vm",
+            separated=True,
+            unique=True,
+        ),
     ] = ()
 
     def validate(self) -> None:

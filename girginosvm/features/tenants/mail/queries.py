@@ -71,7 +71,7 @@ def describe_languages(db: Database, customer: str) -> MailLanguages:
     "GET /v1/mail",
     cli="portal mail status",
     permission="mail.read",
-    summary="Show whether customers get e-mail, and how much of it waits",
+    summary="Show whether customers get e-mail, and how many e-mails are queued",
     response=MailStatus,
 )
 class ShowMail(Query, frozen=True, kw_only=True):
@@ -92,7 +92,9 @@ class ShowMail(Query, frozen=True, kw_only=True):
     examples=("girginosvm portal mail list --filter state=failed",),
 )
 class ListMails(ListQuery, frozen=True, kw_only=True):
-    """Those that wait, and the last 1,000 of each other state, with the reason of a failure. Texts are not kept."""
+    """Lists all queued e-mails, and the last 1,000 in each other state, with the reason for each failure. The texts of
+    the e-mails are not kept.
+    """
 
     def fetch(self, reader: Reader) -> CustomerMails:
         request = msgspec.structs.replace(self, sort=self.sort or "-created_at")
@@ -113,7 +115,9 @@ def _to_mail(row: Row) -> CustomerMail:
     response=MailLanguages,
 )
 class ShowMailLanguages(Query, frozen=True, kw_only=True):
-    """A user without a choice has the language of the customer, and a customer that of `portal set --mail`."""
+    """A user who has chosen no language gets the customer's language. A customer without a language gets the language
+    that is set with `portal set --mail`.
+    """
 
     etag_rows = (("mail_language", "customer"),)
 

@@ -19,10 +19,13 @@ from girginosvm.features.tenants.mail.responses import SentTestMail
     examples=("girginosvm portal mail test --to you@example.net",),
 )
 class SendTestMail(AgentRequest, frozen=True, kw_only=True):
-    """It also works while e-mail is off. This node sends it; `alert channel test` tries the server from each node that
-    can become the leader."""
+    """The test works even while e-mail to customers is off. This node sends the e-mail; `alert channel test` tries the
+    server from each node that can become the leader.
+    """
 
     idempotent: ClassVar[bool] = True  # a repetition sends another test, but logs no second event
 
     to: Annotated[str, field("Address of the recipient.", max_length=254)]
-    language: Annotated[Language | None, field("Default: that of `portal set --mail`.")] = None
+    language: Annotated[
+        Language | None, field("Language; default: the language that is set with `portal set --mail`.")
+    ] = None

@@ -51,7 +51,7 @@ class ShowOwnMail(TenantQuery, frozen=True, kw_only=True):
 
 @tenant_action("POST /v1/mail/language", role=TenantRole.READER, summary="Choose your language", response=OwnMail)
 class SetOwnLanguage(TenantCommand, frozen=True, kw_only=True):
-    """It is that of the e-mails to you."""
+    """Sets the language of the e-mails that you get."""
 
     needs_session: ClassVar[bool] = True
 
@@ -68,7 +68,7 @@ class SetOwnLanguage(TenantCommand, frozen=True, kw_only=True):
     "POST /v1/mail/customer-language", role=TenantRole.OWNER, summary="Choose the customer's language", response=OwnMail
 )
 class SetOwnCustomerLanguage(SetOwnLanguage, frozen=True, kw_only=True):
-    """It is that of the e-mails to the customer's address, and to the users who have chosen none."""
+    """Sets the language of the e-mails to the customer's address, and to the users who have chosen no language."""
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
         return SetMailLanguage(customer=tenant.customer, language=self.language)

@@ -27,7 +27,7 @@ from girginosvm.state.tx import Tx
 
 LanguageChoice = Annotated[
     Literal["en", "tr", "default"],
-    field("en: English; tr: Turkish; default: that of the customer, or of the provider."),
+    field("en: English; tr: Turkish; default: the customer's language, or else the provider's."),
 ]
 _LOGIN: Final = re.compile(r"[A-Za-z0-9._-]{1,63}=[A-Za-z0-9._-]{1,32}")
 _Login = Annotated[str, field("", max_length=100)]
@@ -77,8 +77,9 @@ def keep_channel(tx: Tx, command: Command) -> None:
     examples=("girginosvm portal set --mail --channel ops --from cloud@example.net --enabled",),
 )
 class ChangeMail(Command, frozen=True, kw_only=True):
-    """What is not given stays as it is. Nothing is sent about what has happened while e-mail was off, and switching it
-    off drops the e-mails that wait."""
+    """Settings that you leave out do not change. Switching e-mail off drops the queued e-mails, and nothing is sent
+    later about events that happen while it is off.
+    """
 
     enabled: Annotated[bool | None, field("Send e-mail to customers.")] = None
     channel: Annotated[
@@ -87,7 +88,7 @@ class ChangeMail(Command, frozen=True, kw_only=True):
     ] = None
     sender: Annotated[
         Annotated[str, field("", max_length=254)] | None,
-        field("Address of the sender; empty: that of the channel.", flag="from"),
+        field("Address of the sender; empty: the channel's sender address.", flag="from"),
     ] = None
     language: Annotated[Language | None, field("Language for customers who have chosen none.")] = None
     logins: Annotated[
@@ -167,7 +168,7 @@ class RecordTestMail(Command, frozen=True, kw_only=True):
     ),
 )
 class SetMailLanguage(Command, frozen=True, kw_only=True):
-    """It also applies to the e-mails that wait. Tenants can choose it in the portal, too."""
+    """The language also applies to queued e-mails. Tenants can choose it in the portal, too."""
 
     customer: CustomerRef
     language: LanguageChoice

@@ -20,8 +20,10 @@ _ENGLISH: Final = {
     "password.subject": "Choose a new password",
     "password": "A new password was requested for your e-mail address at {brand}.",
     "password.link": "Choose it here for the account {customer}:",
-    "password.end": "A link works once, for {minutes} minutes. Using it ends your sessions and API tokens. "
-    "If you did not ask for it, ignore this e-mail: your password stays as it is.",
+    "password.end": (
+        "A link works once, for {minutes} minutes. Using it signs you out everywhere and revokes your API "
+        "tokens. If you did not ask for it, ignore this e-mail: your password stays as it is."
+    ),
     "new-vm.subject": "Your new VM",
     "new-vm": "Your VM {vm} has been created.",
     "new-vm.image": "Image: {image}",
@@ -41,7 +43,7 @@ _ENGLISH: Final = {
     "traffic.subject": "The traffic of a VM is nearly used up",
     "traffic": "Your VM {vm} has used {used} of the {volume} of traffic that it includes. "
     "The counter is reset on {date}.",
-    "traffic.slowed": "Beyond that, its speed is limited to {mbit_s} Mbit/s until then.",
+    "traffic.slowed": "If the VM uses up its traffic, its speed is limited to {mbit_s} Mbit/s until that date.",
     "suspension.subject": "Your account has been suspended",
     "suspension": "Your account {customer} has been suspended. Its VMs are shut down and cannot be started. "
     "The suspension deletes no data.",
@@ -50,8 +52,10 @@ _ENGLISH: Final = {
     "The suspension deletes no data.",
     "suspension.reason": "Reason: {reason}",
     "suspension-end.subject": "Your account is no longer suspended",
-    "suspension-end": "The suspension of your account {customer} has ended. The VMs that were running before are "
-    "started again, unless they have a suspension of their own.",
+    "suspension-end": (
+        "The suspension of your account {customer} has ended. The VMs that were running before are "
+        "started again, unless they were suspended individually."
+    ),
     "suspension-end.vm.subject": "A VM is no longer suspended",
     "suspension-end.vm": "The suspension of your VM {vm} has ended. If it was running before, it is started again.",
     "maintenance.subject": "Planned maintenance",

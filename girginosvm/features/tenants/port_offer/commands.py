@@ -32,8 +32,9 @@ _Port = Annotated[int, field("", ge=1024, le=LAST_PORT)]
     ),
 )
 class SetPortOffer(Command, frozen=True, kw_only=True):
-    """It replaces the previous offer, and changes no existing forward. An offer to a customer takes the place of that
-    to all customers."""
+    """Replaces the previous offer of ports, and changes no existing port forward. An offer to one customer overrides
+    the offer to all customers.
+    """
 
     first_port: Annotated[_Port, field("The lowest port that tenants may use.")]
     last_port: Annotated[_Port, field("The highest port that tenants may use.")]

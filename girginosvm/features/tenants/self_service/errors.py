@@ -24,7 +24,8 @@ SAFE_CODES: Final = account_errors.SAFE_CODES | {
     "user-data-unknown",
 }
 _NO_CAPACITY: Final = ResourceExhausted(
-    "capacity-short", phrase("there is no room for this at the moment; choose a smaller size, or ask your provider")
+    "capacity-short",
+    phrase("there is not enough capacity for this request at the moment; choose a smaller size, or ask your provider"),
 )
 _SENTENCES: Final[dict[str, Message | str]] = {
     "backup-in-use": phrase("the backup is in use; try again later"),
@@ -33,7 +34,10 @@ _SENTENCES: Final[dict[str, Message | str]] = {
     "etag-mismatch": phrase("this was changed meanwhile; load it again, and repeat your change"),
     "forward-port-taken": phrase("one of these ports is in use; choose another, or leave the port empty"),
     "forward-unsupported": phrase("ports can be forwarded only to an interface with a private address and a gateway"),
-    "guest-agent-failed": phrase("the guest agent did not do this; check that it runs, and that the user exists"),
+    "guest-agent-failed": phrase(
+        "the guest agent did not carry out the request; check that qemu-guest-agent runs in the VM, and "
+        "that the user exists"
+    ),
     "hibernation-unsupported": phrase("this VM cannot be hibernated now; reboot it first, or shut it down"),
     "name-taken": phrase("you already have a VM with this name"),
     "network-exists": phrase("you already have a network with this name"),

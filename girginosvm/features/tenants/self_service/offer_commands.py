@@ -79,14 +79,26 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
         _Names, field("A destination for backups.", resource="destination", flag="destination", separated=True)
     ] = ()
     pools: Annotated[
-        _Names, field("A storage pool. Tenants get the first one.", resource="pool", flag="pool", separated=True)
+        _Names,
+        field(
+            "A storage pool. Tenants' VMs go into their default pool if it is offered, or else into the first "
+            "offered pool.",
+            resource="pool",
+            flag="pool",
+            separated=True,
+        ),
     ] = ()
     services: Annotated[
         tuple[Service, ...],
-        field("vpc-gateway: tenants' VPCs may lead to the internet.", flag="service", max_length=1, since=2),
+        field("vpc-gateway: tenants' VPCs may have a gateway to the internet.", flag="service", max_length=1, since=2),
     ] = ()
     customer: Annotated[
-        str, field("The customer. With no customer and no project: all of both.", resource="customer", max_length=63)
+        str,
+        field(
+            "The customer. If you name no customer and no project: all customers and all projects.",
+            resource="customer",
+            max_length=63,
+        ),
     ] = ""
     devices: Annotated[
         _Names,

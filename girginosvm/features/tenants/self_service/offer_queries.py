@@ -50,7 +50,9 @@ class Offers(msgspec.Struct, frozen=True):
     response=Offers,
 )
 class ListOffers(ListQuery, frozen=True, kw_only=True):
-    """The portal shows no other plans, images and networks. For teams that holds with the safeguard `team-offers`."""
+    """The portal shows no other plans, images and networks. Teams are limited to the offers only if the safeguard
+    `team-offers` is on.
+    """
 
     customer: Annotated[str, field("Only what this customer is offered.", resource="customer", max_length=63)] = ""
     project: Annotated[str, field("Only what this project is offered.", resource="project", max_length=63)] = ""

@@ -18,7 +18,9 @@ MAX_ROWS: Final = 100
 
 
 class PageQuery(TenantQuery, frozen=True, kw_only=True):
-    """A list in a fixed order. Tenants get no filters and no other order, since those could not all use an index."""
+    """A list in a fixed order. Tenants cannot filter it or sort it differently, because not every such query could use
+    an index.
+    """
 
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=200)] = 50
     cursor: Annotated[str, field("Get the next page: the value `next` of the previous page.", max_length=4096)] = ""

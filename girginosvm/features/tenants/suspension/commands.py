@@ -36,9 +36,10 @@ class SuspensionChanged(msgspec.Struct, frozen=True, omit_defaults=True):
     examples=('girginosvm vm billing suspend web01 --why "invoice 1042 is overdue"',),
 )
 class SuspendVm(Command, frozen=True, kw_only=True):
-    """This is no pause: the guest is shut down, by force after two minutes. No user, tenant, schedule or failover
+    """This is not a pause: the guest is shut down, by force after two minutes. No user, tenant, schedule or failover
     starts it until `vm billing suspend --undo`. Its disks, addresses and backups stay. Its tenants can read the reason
-    (`--why`)."""
+    (`--why`).
+    """
 
     vm: VmRef
 
@@ -90,8 +91,9 @@ class UnsuspendVm(Command, frozen=True, kw_only=True):
     examples=('girginosvm customer suspend acme --why "invoice 1042 is overdue"',),
 )
 class SuspendCustomer(Command, frozen=True, kw_only=True):
-    """Each of its VMs is suspended as by `vm billing suspend`, also one that it gets later.
-    Its tenants can only read, also the reason (`--why`)."""
+    """Each of the customer's VMs is suspended as by `vm billing suspend`, including VMs that the customer gets later.
+    Its tenants have read-only access, and can see the reason (`--why`).
+    """
 
     customer: CustomerRef
 
@@ -113,7 +115,7 @@ class SuspendCustomer(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class UnsuspendCustomer(Command, frozen=True, kw_only=True):
-    """The VMs that were on before are started. A VM that was suspended by itself stays so."""
+    """The VMs that were on before are started. A VM that was suspended individually stays suspended."""
 
     customer: CustomerRef
 

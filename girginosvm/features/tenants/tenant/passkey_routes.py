@@ -58,7 +58,7 @@ class SignInWithPasskey(TenantAgentRequest, frozen=True, kw_only=True):
     "POST /v1/auth/passkeys/options", role=_ANY_ROLE, summary="Begin to add a passkey", response=PasskeyOptions
 )
 class BeginOwnPasskey(ConfirmedRequest, frozen=True, kw_only=True):
-    """Needs what your sign-in needs. Give the answer to `navigator.credentials.create`."""
+    """Requires the same credentials as your sign-in. Give the answer to `navigator.credentials.create`."""
 
     origin: Origin
     name: PasskeyName
@@ -66,7 +66,9 @@ class BeginOwnPasskey(ConfirmedRequest, frozen=True, kw_only=True):
 
 @tenant_action("POST /v1/auth/passkeys", role=_ANY_ROLE, summary="Add a passkey", response=AddedPasskey, status=201)
 class AddOwnPasskey(TenantAgentRequest, frozen=True, kw_only=True):
-    """Works once, in the session that has begun it. From now on a password or a link alone does not sign in."""
+    """Works once, in the session that began to add the passkey. From now on, a password or a link alone is not enough
+    to sign in.
+    """
 
     needs_session: ClassVar[bool] = True
     is_about_sign_in: ClassVar[bool] = True
@@ -77,7 +79,7 @@ class AddOwnPasskey(TenantAgentRequest, frozen=True, kw_only=True):
 
 @tenant_action("GET /v1/auth/passkeys", role=_ANY_ROLE, summary="List your passkeys", response=Passkeys)
 class ListOwnPasskeys(TenantQuery, frozen=True, kw_only=True):
-    """A passkey is usable while its host is the name of the portal."""
+    """A passkey works only while the portal has the host name for which the passkey was added."""
 
     is_about_sign_in: ClassVar[bool] = True
 
@@ -88,7 +90,7 @@ class ListOwnPasskeys(TenantQuery, frozen=True, kw_only=True):
 
 @tenant_action("PATCH /v1/auth/passkeys/{passkey}", role=_ANY_ROLE, summary="Rename a passkey", response=PasskeyResult)
 class RenameOwnPasskey(TenantCommand, frozen=True, kw_only=True):
-    """The name on its device stays."""
+    """The name that the device shows for the passkey does not change."""
 
     needs_session: ClassVar[bool] = True
     is_about_sign_in: ClassVar[bool] = True
@@ -102,7 +104,7 @@ class RenameOwnPasskey(TenantCommand, frozen=True, kw_only=True):
 
 @tenant_action("DELETE /v1/auth/passkeys/{passkey}", role=_ANY_ROLE, summary="Delete a passkey", destructive=True)
 class RemoveOwnPasskey(ConfirmedRequest, frozen=True, kw_only=True):
-    """Needs what your sign-in needs. Your other sessions end."""
+    """Requires the same credentials as your sign-in. Your other sessions end."""
 
     passkey: _Passkey
 
@@ -114,7 +116,7 @@ class RemoveOwnPasskey(ConfirmedRequest, frozen=True, kw_only=True):
     response=TenantRecoveryCodes,
 )
 class ReplaceOwnCodes(ConfirmedRequest, frozen=True, kw_only=True):
-    """Needs what your sign-in needs. The old codes stop working."""
+    """Requires the same credentials as your sign-in. The old codes stop working."""
 
 
 def resolve_passkey(reader: Reader, tenant: Tenant, text: str) -> str | None:

@@ -52,8 +52,10 @@ class ChangeTenant(AgentRequest, frozen=True, kw_only=True):
     role: RoleName | None = None
     password: NewPassword = ""
     invite: Annotated[bool, field("Create a link with which the user chooses a new password.")] = False
-    reset_second_factor: Annotated[bool, field("Delete app and passkeys, for a user who has lost them.")] = False
-    locked: Annotated[bool | None, field("Refuse every sign-in of the user, also with a link.")] = None
+    reset_second_factor: Annotated[
+        bool, field("Remove the authenticator app and the passkeys of a user who has lost them.")
+    ] = False
+    locked: Annotated[bool | None, field("Refuse every sign-in of the user, even with a link.")] = None
 
 
 @action(

@@ -65,7 +65,9 @@ class SignIn(TenantAgentRequest, frozen=True, kw_only=True):
     password: Annotated[str, field("Password.", max_length=256)]
     code: Code = ""
     assertion: Assertion = ""
-    customer: Annotated[str, field("Needed only if address and password fit several customers.", max_length=63)] = ""
+    customer: Annotated[
+        str, field("Needed only if the e-mail address and password match users of several customers.", max_length=63)
+    ] = ""
 
 
 @tenant_action("POST /v1/auth/link", role=None, summary="Sign in with a link", response=TenantIdentity)
@@ -128,7 +130,7 @@ class ConfirmOwnSecondFactor(_OwnSignIn, frozen=True, kw_only=True):
 
 @tenant_action("POST /v1/auth/totp/disable", role=_ANY_ROLE, summary="Remove your second factor")
 class RemoveOwnSecondFactor(_WithPassword, frozen=True, kw_only=True):
-    """Your passkeys stay. If you have none, your recovery codes end, too."""
+    """Your passkeys stay. If you have no passkey, your recovery codes stop working, too."""
 
     password: CurrentPassword = ""
     code: Code
@@ -161,7 +163,7 @@ class InviteOwnUser(_NewAccess, frozen=True, kw_only=True):
 
 @tenant_action("PATCH /v1/users/{user}", role=_OWNER, summary="Change a user's role", response=responses.TenantInfo)
 class ChangeOwnUser(TenantCommand, frozen=True, kw_only=True):
-    """The user's sessions, API tokens and consoles end. The last owner stays one."""
+    """The user's sessions, API tokens and consoles end. The role of the last owner cannot be changed."""
 
     needs_session: ClassVar[bool] = True
     needs_confirmation: ClassVar[bool] = True
@@ -178,7 +180,7 @@ class ChangeOwnUser(TenantCommand, frozen=True, kw_only=True):
 
 @tenant_action("DELETE /v1/users/{user}", role=_OWNER, summary="Remove a user", destructive=True)
 class RemoveOwnUser(TenantCommand, frozen=True, kw_only=True):
-    """The user's sessions, API tokens and consoles end. The last owner stays, and so does a locked user."""
+    """The user's sessions, API tokens and consoles end. You cannot remove the last owner or a locked user."""
 
     needs_session: ClassVar[bool] = True
     needs_confirmation: ClassVar[bool] = True

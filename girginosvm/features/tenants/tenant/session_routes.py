@@ -26,7 +26,9 @@ _ANY_ROLE: Final = TenantRole.READER
 
 @tenant_action("POST /v1/auth/confirm", role=_ANY_ROLE, summary="Give your password or a code again")
 class ConfirmOwnIdentity(TenantAgentRequest, frozen=True, kw_only=True):
-    """The answer to `identity-unconfirmed`. One field is enough, and counts for five minutes in this session."""
+    """Send this request after the error `identity-unconfirmed`. One field is enough. The confirmation is valid for five
+    minutes in this session.
+    """
 
     needs_session: ClassVar[bool] = True
     is_about_sign_in: ClassVar[bool] = True
@@ -41,7 +43,7 @@ class ConfirmOwnIdentity(TenantAgentRequest, frozen=True, kw_only=True):
 
 @tenant_action("GET /v1/sessions", role=_ANY_ROLE, summary="List your sessions", response=TenantSessions)
 class ListOwnSessions(TenantAgentRequest, frozen=True, kw_only=True):
-    """Each browser in which you are signed in has one."""
+    """Each browser in which you are signed in has a session."""
 
     needs_session: ClassVar[bool] = True
 

@@ -37,13 +37,14 @@ _Bytes = Annotated[int, msgspec.Meta(ge=0, le=2**50)]
 )
 class SetTrafficVolume(Command, frozen=True, kw_only=True):
     """It applies to each VM of the plan, also to existing ones. A VM that has exceeded it is slowed down until the
-    month ends in UTC. Traffic inside a VPC does not count; that through its gateway does."""
+    month ends in UTC. Traffic inside a VPC does not count, but traffic through the VPC's gateway does.
+    """
 
     plan: PlanRef
     volume_gb: Annotated[int, field("Traffic for each VM and month.", ge=1, le=2**26, flag="volume", unit="GiB")]
     counts: Annotated[traffic.Counts, field("What counts: what the VM has sent, or both directions.")] = "sent"
     throttled_mbit_s: Annotated[
-        int, field("Mbit per second beyond the volume; 0: the speed stays the same.", ge=0, le=30_000)
+        int, field("Speed in Mbit/s once the monthly traffic is used up; 0: the speed stays the same.", ge=0, le=30_000)
     ] = 0
     period: Annotated[
         traffic.Period, field("When a month begins: on the first, or on the day of the VM's order.", since=2)

@@ -131,8 +131,9 @@ class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from",
     examples=("girginosvm customer usage --customer acme --since 2027-01-01 --until 2027-02-01 --format csv",),
 )
 class ListUsage(_UsageQuery, frozen=True, kw_only=True):
-    """Each VM, retained disk, backup and VPC has a row for each customer, project and plan that it had, also if it
-    has been deleted. Traffic counts for the period in which its day begins. Usage is kept for 400 days."""
+    """Each VM, retained disk, backup and VPC has a row for each customer, project and plan that it had, even if it has
+    been deleted. Traffic counts for the period in which its day begins. Usage is kept for 400 days.
+    """
 
     computes_long = True
 
@@ -174,7 +175,7 @@ def _to_interval(row: dict[str, Any]) -> UsageInterval:
     examples=("girginosvm vm show --traffic web01",),
 )
 class ShowTraffic(Query, frozen=True, kw_only=True):
-    """Nodes report it every 15 minutes. Traffic inside a VPC does not count. Days and months are those of UTC."""
+    """Nodes report it every 15 minutes. Traffic inside a VPC does not count. Days and months are in UTC."""
 
     etag_rows = (("traffic", "vm"), ("vm_option", "vm"))
 

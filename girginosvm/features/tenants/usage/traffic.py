@@ -1,4 +1,4 @@
-"""Stores and reads the network traffic of VMs: by day, and after 62 days by month. Days and months are those of UTC."""
+"""Stores and reads the network traffic of VMs: by day, and after 62 days by month. Days and months are in UTC."""
 
 from __future__ import annotations
 

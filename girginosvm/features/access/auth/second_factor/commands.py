@@ -154,7 +154,10 @@ class ResetSecondFactor(Command, frozen=True, kw_only=True):
         if actor.id == account.id or is_own_token:
             raise Forbidden(
                 "own-account",
-                phrase("you cannot reset your own second factor; with a code, user totp disable removes it"),
+                phrase(
+                    "you cannot reset your own second factor; if you have a code, remove it with: girginosvm user "
+                    "totp disable"
+                ),
                 hint=phrase("ask another administrator, or run the command as root on a node"),
             )
         if service.find(tx, account.id) is None and not service.factor_ids(tx, account.id):

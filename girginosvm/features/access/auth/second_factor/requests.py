@@ -78,7 +78,9 @@ class ShowSecondFactor(Query, frozen=True, kw_only=True):
 )
 class EnableTotp(AgentRequest, frozen=True, kw_only=True):
     """Shows a new secret for an authenticator app. Nothing changes until `user totp enable --confirm` gets a code of
-    the app. Signed-in users give their password, and a recovery code if they have a passkey; root names the user."""
+    the app. A signed-in user must give the password, and also a recovery code if the user has a passkey. Root on a node
+    names the user with `--user` instead.
+    """
 
     user: OtherUser = ""
     password: Annotated[str, field("Your password.", max_length=256, secret="hash")] = ""

@@ -119,11 +119,11 @@ def returned_parameters(page: JsonAnswer) -> dict[str, str]:
 async def identify(settings: ProviderSettings, secret: str, flow: Flow, answer: Answer, now_s: int) -> Identity:
     """Redeem the code, and return who has signed in. Raises RejectedError or SendError."""
     if answer.state != flow.state or answer.issuer.rstrip("/") not in ("", settings.server.rstrip("/")):
-        raise RejectedError(phrase("it belongs to another sign-in"))
+        raise RejectedError(phrase("the provider's answer belongs to another sign-in"))
     metadata = await discover(settings)
     tokens = await ask_for_tokens(settings, secret, metadata, code_grant(flow, answer.code))
     if tokens.body.get("error") == "invalid_grant":
-        raise RejectedError(phrase("its code has expired or was used already"), said_in(tokens.body))
+        raise RejectedError(phrase("the authorization code has expired or was used already"), said_in(tokens.body))
     if tokens.status != 200 or not isinstance(tokens.body.get("id_token"), str):
         raise token_error(metadata, tokens)
     keys = await json_client.get(metadata.jwks_uri, settings.ca_cert)
@@ -140,7 +140,7 @@ async def identify(settings: ProviderSettings, secret: str, flow: Flow, answer: 
         bearer = f"Bearer {tokens.body.get('access_token')}"
         source = await json_client.get(metadata.userinfo_endpoint, settings.ca_cert, authorization=bearer)
         if source.get("sub") != claims["sub"]:  # OpenID Connect Core 1.0, 5.3.2
-            raise RejectedError(phrase("it belongs to another sign-in"))
+            raise RejectedError(phrase("the provider's answer belongs to another sign-in"))
         claims = source | claims
     name = next(claims[key] for key in ("preferred_username", "email", "sub") if _is_text(claims.get(key)))
     found = _find_claim(claims, groups_claim)
@@ -151,7 +151,10 @@ async def identify(settings: ProviderSettings, secret: str, flow: Flow, answer: 
 def _why_missing(claims: dict[str, Any], name: str) -> str:
     elsewhere = claims.get("_claim_names")  # OpenID Connect Core 1.0, 5.6.2
     if name == "groups" and (claims.get("hasgroups") or (isinstance(elsewhere, dict) and name in elsewhere)):
-        return "the provider has left the groups out, as Entra ID does above 200; use app roles: --groups-claim roles"
+        return (
+            "the provider has left the groups out, as Entra ID does for a user with more than 200 groups; use "
+            "app roles: --groups-claim roles"
+        )
     return f"the provider has sent no claim {name}, only {', '.join(sorted(claims))}"[:1000]
 
 
@@ -185,7 +188,9 @@ async def discover(settings: ProviderSettings) -> Metadata:
     if "{tenantid}" in metadata.issuer:
         raise SendError(phrase("this address is for all tenants of Entra ID; put the ID of your tenant into it"))
     if metadata.issuer.rstrip("/") != settings.server.rstrip("/"):
-        raise SendError(phrase("the provider calls itself {issuer}; give that as server", issuer=metadata.issuer[:200]))
+        raise SendError(
+            phrase("the provider reports the issuer {issuer}; use this URL for --server", issuer=metadata.issuer[:200])
+        )
     json_client.require_https(metadata.authorization_endpoint)  # the browser opens it
     return metadata
 

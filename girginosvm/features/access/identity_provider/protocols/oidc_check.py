@@ -23,7 +23,9 @@ async def check(settings: ProviderSettings, secret: str, redirect_uris: Sequence
     for uri in redirect_uris:
         await _check_page(settings, metadata, _flow(uri))
     if metadata.issuer == oidc.GOOGLE and settings.groups_claim not in oidc.GOOGLE_CLAIMS:
-        raise SendError(phrase("Google sends no groups; map addresses, with --groups-claim email"))
+        raise SendError(
+            phrase("Google sends no groups; map e-mail addresses to roles instead, with --groups-claim email")
+        )
 
 
 def _flow(redirect_uri: str) -> Flow:

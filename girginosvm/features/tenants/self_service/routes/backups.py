@@ -56,7 +56,7 @@ class _Row(Record, frozen=True, kw_only=True):
 
 @tenant_action("GET /v1/backups", role=TenantRole.READER, summary="List backups", response=responses.Backups)
 class ListOwnBackups(PageQuery, frozen=True, kw_only=True):
-    """The newest first, also those of deleted VMs."""
+    """Newest first. Includes the backups of deleted VMs."""
 
     vm: VmFilter = ""
 

@@ -102,7 +102,7 @@ def _changed_forward(reader: Reader, tenant: Tenant, value: Any) -> Forward:
     "GET /v1/vms/{vm}/port-forwards", role=TenantRole.READER, summary="List port forwards", response=Forwards
 )
 class ListOwnForwards(TenantQuery, frozen=True, kw_only=True):
-    """The forwards of a VM, also those that the provider has made, and the ports that are offered."""
+    """Lists the port forwards of a VM, including those that the provider has made, and the offered ports."""
 
     vm: OwnVm
 
@@ -153,7 +153,7 @@ class AddOwnForward(TenantCommand, frozen=True, kw_only=True):
     "PATCH /v1/port-forwards/{forward}", role=TenantRole.MEMBER, summary="Change a port forward", response=Forward
 )
 class ChangeOwnForward(TenantCommand, frozen=True, kw_only=True):
-    """What is left out stays. Connections to a port that now leads elsewhere end."""
+    """Fields that you leave out do not change. If a port gets another target, its open connections are closed."""
 
     forward: _Forward
     port: Annotated[Port | None, field("The first public port.")] = None

@@ -28,7 +28,9 @@ class RebuildOwnVm(TenantCommand, frozen=True, kw_only=True):
     keys or a password, the new system gets those of the creation or of the last rebuild."""
 
     vm: OwnVm
-    image: Annotated[str, field("An offered image; empty: that of the VM.", resource="image", max_length=63)] = ""
+    image: Annotated[
+        str, field("An offered image; empty: the VM's current image.", resource="image", max_length=63)
+    ] = ""
     ssh_keys: SshKeys = ""
     saved_keys: SavedKeys = ()
     password: FirstPassword = ""

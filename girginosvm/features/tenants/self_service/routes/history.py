@@ -33,7 +33,7 @@ class _HistoryQuery(PageQuery, frozen=True, kw_only=True):
 
 @tenant_action("GET /v1/operations", role=TenantRole.READER, summary="List operations", response=responses.Operations)
 class ListOwnOperations(_HistoryQuery, frozen=True, kw_only=True):
-    """An operation is a change of a VM that takes time. Only the answer about a single one has its progress."""
+    """An operation is a change of a VM that takes time. To see the progress, request a single operation."""
 
     def fetch(self, reader: Reader, tenant: Tenant) -> responses.Operations:
         timeline = operation_timelines.of_owners(reader, self.owners(tenant))

@@ -83,7 +83,7 @@ class RenameOwnSshKey(TenantCommand, frozen=True, kw_only=True):
 
 @tenant_action("DELETE /v1/ssh-keys/{key}", role=TenantRole.MEMBER, summary="Delete a saved SSH key", status=204)
 class DeleteOwnSshKey(TenantCommand, frozen=True, kw_only=True):
-    """VMs that have got the key keep it, also through a rebuild that names no other keys."""
+    """VMs that already have the key keep it, even after a rebuild that names no other keys."""
 
     key: _Key
 

@@ -113,7 +113,7 @@ async def test_entra_id_gives_roles_to_a_user_with_too_many_groups(follow) -> No
     assert await site.sign_in(roles=["vm-admins"], **overage) == "admin"
     assert (await site.sign_in(), "no claim roles" in site.last_log_line) == (NO_ROLE, True)
     await site.reader.run("auth provider set entra --groups-claim groups")
-    assert (await site.sign_in(**overage), "above 200" in site.last_log_line) == (NO_ROLE, True)
+    assert (await site.sign_in(**overage), "more than 200 groups" in site.last_log_line) == (NO_ROLE, True)
 
 
 async def test_check_of_entra_id_names_the_cause_and_a_user_is_not_told(follow) -> None:

@@ -27,7 +27,7 @@ def test_settings_are_normalized_and_outlast_disabling(engine):
         ({}, "nothing to change"),
         ({"name": "two\nlines"}, "one line"),
         ({"colour": "red;}"}, "not a colour"),
-        ({"logo": base64.b64encode(b"<svg/>").decode()}, "no PNG, JPEG or WebP"),
+        ({"logo": base64.b64encode(b"<svg/>").decode()}, "not a PNG, JPEG or WebP"),
         ({"logo": base64.b64encode(b"\x89PNG\r\n\x1a\n" + bytes(128 * 1024)).decode()}, "larger than 128 KiB"),
         ({"trusted_proxies": ("proxy.example.net",)}, "not an IP address"),
         ({"trusted_proxies": ("0.0.0.0/0",)}, "could claim any address"),

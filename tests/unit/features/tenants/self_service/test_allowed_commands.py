@@ -231,5 +231,5 @@ async def test_neither_tenant_nor_billing_system_ends_a_protection_against_delet
     end = ChangeVm(vm=hosting.vm, delete_protection=False)
     assert code_for(end)
     assert (await hosting.ada.send("DELETE", "/v1/vms/acme-vm", {})).code == "vm-delete-protected"
-    with pytest.raises(Forbidden, match="cannot end a protection"):
+    with pytest.raises(Forbidden, match="cannot remove the protection"):
         hosting.engine.run(end, actor=Actor("token", "t", "shop", Role.BILLING))

@@ -518,7 +518,7 @@ export default {
   "vpc": "Private network",
   "vpcs": "Private networks",
   "vpcs.none": "No private networks",
-  "vpcs.say": "In a private network (VPC) your VMs can reach each other, and the VMs of other customers cannot reach them.",
+  "vpcs.say": "In a private network (VPC) your VMs can reach each other, and cannot be reached from outside that network.",
   "vpcs.count": "Networks: {used} of {limit}",
   "vpcs.next": "Connect a VM on its Network page. Only a network without VMs can be deleted.",
   "vpcs.manage": "Your networks",

@@ -154,7 +154,7 @@ def test_rule_is_changed_and_reset_and_its_alert_ends(open_panel: OpenPanel, nod
 
 def test_webhook_is_added_tested_changed_and_removed(open_panel: OpenPanel, node: Node, tmp_path: Path) -> None:
     page = open_panel("#/alerts")
-    expect(page.locator(".page-notes")).to_contain_text("Alerts are sent to nobody")
+    expect(page.locator(".page-notes")).to_contain_text("Alerts are not sent anywhere")
     page.locator(".page-notes a").click()
     line = lines_of(page, "Channels")
     with WebhookReceiver(tmp_path, tls=False) as receiver:

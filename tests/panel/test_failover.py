@@ -238,7 +238,7 @@ def test_time_until_a_host_counts_as_failed_is_shown_with_its_gap_and_changed(
     expect(page.locator(".detection")).to_contain_text("because node n3 did not answer for 2 s")
     page.get_by_role("button", name="Change detection time…").click()
     dialog = page.get_by_role("alertdialog")
-    expect(dialog).to_contain_text("has its VMs restarted")
+    expect(dialog).to_contain_text("its VMs restart on other nodes")
     expect(dialog).to_contain_text("A host counts as failed after 4 s of silence.")
     expect(dialog.locator("option[value=off]")).to_have_text("20 s: no fast failover")
     dialog.get_by_label("Silence of a host").select_option("5s")

@@ -84,7 +84,7 @@ def test_upgrade_of_hosts_comes_first_and_explains_the_absent_node(open_page: An
     reboot_n3(daemon)
     page = open_page("#/overview")
     first = page.locator(ITEMS).first
-    expect(first).to_contain_text(re.compile("^The upgrade of hosts is in progress.*It is the turn of n3"))
+    expect(first).to_contain_text(re.compile("^The upgrade of hosts is in progress.*Current host: n3"))
     expect(first.locator(".consequences a")).to_have_text(["n3 is unreachable", "db is not protected"])
     expect(page.locator(BLUE)).to_have_text(["Show progress"])
 

@@ -181,7 +181,7 @@ def test_key_that_gets_its_pin_later_works_alone_after_one_sign_in_with_the_pass
     press(page, "Add passkey")
     send_dialog(page, name="Key", password=PASSWORD)
     keep_codes(page)
-    expect(page.locator(".entry-line")).to_contain_text("It works alone once it has asked")
+    expect(page.locator(".entry-line")).to_contain_text("To use it alone, sign in once")
     page.set_pin(True)
     for needs_password in (True, False):
         sign_out(page)
@@ -209,7 +209,7 @@ def test_pages_explain_that_a_passkey_needs_a_new_password_once(node, browse):
     press(page, USE)
     expect_error(page, "sign in once with your password")
     expect(enter(page, **user).locator("[name=code]")).to_be_visible()
-    expect(enter(page, code=codes[0]).locator(".entry-line")).to_contain_text("Only a second factor")
+    expect(enter(page, code=codes[0]).locator(".entry-line")).to_contain_text("works only as a second factor until")
     assert check(page, "passkey-after-reset") == []
 
 

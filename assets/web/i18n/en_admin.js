@@ -69,7 +69,7 @@ export default {
   "uefi-reset.title": "Reset the UEFI variables of {name}?",
   "uefi-reset.say": "The VM gets the present Secure Boot keys of its node's firmware, and loses its boot entries and the keys that its guest has added. The node keeps the old variables. Disks and the TPM do not change.",
   "uefi-reset.do": "Replace the variables",
-  "field.with_tpm": "Also if the VM has a TPM",
+  "field.with_tpm": "Even if the VM has a TPM",
   "hint.with_tpm": "A disk that is encrypted with the TPM may then ask for its recovery key.",
   "field.uefi-undo": "Undo the last reset instead",
   "hint.uefi-undo": "The VM gets back the variables that it had before.",

@@ -2,7 +2,7 @@
 export default {
   "availability": "Availability",
   "availability.month": "Month",
-  "availability.say": "Only maintenance and failures lower the percentage. Unknown time counts neither way. Months are in UTC.",
+  "availability.say": "Only maintenance and failures lower the percentage. Time in an unknown state is left out. Months are in UTC.",
   "availability.none": "There was no VM in this month.",
   "availability.vms": "VMs",
   "availability.interruptions": "Interruptions",

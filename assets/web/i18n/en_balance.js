@@ -1,6 +1,6 @@
 // English texts of balancing. They are loaded with its page.
 export default {
-  "balance.say": "VMs move when a node has been short of processor time or memory for minutes, or when a placement rule is broken.",
+  "balance.say": "VMs move when a node has had too little CPU or memory for several minutes, or when a placement rule is violated.",
   "balance.plan": "Plan for the present load",
   "balance.settings": "Settings",
   "balance.moves": "Moves",
@@ -12,7 +12,7 @@ export default {
   "balance.unsolved": "Not solved",
   "balance.more": "{n|1 more VM stays|{n} more VMs stay}",
   "balance.postponed": "{n|1 node or rule is|{n} nodes and rules are} left for the next plan",
-  "balance.no-figures": "It does not answer, or has not measured its load for long enough.",
+  "balance.no-figures": "The node does not answer, or has not measured its load for long enough.",
   "balance.no-moves": "Balancing has not moved a VM yet.",
   "balance.automatic": "automatic",
   "balance.on": "Automatic balancing is on",

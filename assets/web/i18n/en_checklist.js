@@ -200,7 +200,7 @@ export default {
   "checklist.dismiss.do": "Dismiss",
   "checklist.dismiss.said": "The line was dismissed.",
   "field.checklist-why": "Reason",
-  "hint.checklist-why": "What protects you in its place, or why you do not need it.",
+  "hint.checklist-why": "What protects the cluster instead, or why you do not need this protection.",
   "checklist.restore": "Bring back…",
   "checklist.restore.title": "Bring the line “{title}” back?",
   "checklist.restore.say": "It is open again until it is done.",

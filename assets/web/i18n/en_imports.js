@@ -49,7 +49,7 @@ export default {
   "import.refused": "Not possible with these settings.",
   "import.remarks": "What is lost or different",
   "import.runs": "The source is running.",
-  "import.runs.say": "The import copies what it can, and then waits until you shut the source down and choose Finish.",
+  "import.runs.say": "The import copies as much as possible, and then waits until you shut the source down and choose Finish.",
   "import.waiting.say": "The latest pass has copied {size}. Shut the source down, then finish the import.",
   "import.state.copying": "Copying",
   "import.state.waiting": "Waiting for you",

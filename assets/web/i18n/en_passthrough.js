@@ -11,7 +11,7 @@ export default {
   "mapping-create.do": "Create",
   "mapping-change": "Change…",
   "mapping-change.title": "Devices of mapping {name}",
-  "mapping-change.say": "A device that is booked for a VM cannot be left out.",
+  "mapping-change.say": "A device that is reserved for a VM cannot be left out.",
   "mapping-change.do": "Save",
   "mapping-delete": "Delete…",
   "mapping-delete.title": "Delete mapping {name}?",

@@ -25,7 +25,7 @@ export default {
   "field.placement.on": "Nodes",
   "hint.placement.on": "Names or tags of nodes, such as: node1, tag:nvme",
   "field.placement.soft": "Soft rule",
-  "hint.placement.soft": "It is broken if no other node can take a VM. A hard rule can keep a VM off after a failure.",
+  "hint.placement.soft": "A soft rule is violated if no other node can take a VM. A hard rule can keep a VM off after a failure.",
   "placement-add": "Create rule…",
   "placement-add.title": "Create a placement rule",
   "placement-add.say": "The rule selects the named VMs, and all that match each of tags, projects and plans that you fill in. It moves no VM.",

@@ -58,7 +58,7 @@ export default {
   "field.tenant-email": "E-mail address",
   "hint.tenant-email": "The user signs in with it.",
   "field.tenant-role": "Role",
-  "hint.tenant-role": "Readers only read. Members also manage VMs, and owners also users.",
+  "hint.tenant-role": "Readers only read. Members also manage VMs, and owners also manage users.",
   "field.tenant-first-password": "Password",
   "hint.tenant-first-password": "Leave it empty to get a link with which the user chooses one.",
   "field.tenant-password": "New password",

@@ -108,7 +108,7 @@ export default {
   "traffic.period.order": "On the day of the order",
   "traffic.since": "Since {day}",
   "field.traffic-period": "The month begins",
-  "hint.traffic-period": "In UTC. A month that is too short for that day begins on its last one.",
+  "hint.traffic-period": "In UTC. In a month that lacks that day, the period begins on the last day of the month.",
   "field.traffic-volume": "Monthly volume",
   "hint.traffic-volume": "For each VM, such as 500 or 2 TiB.",
   "field.traffic-counts": "What counts",

@@ -153,7 +153,7 @@ export default {
   "waits.start": "Its start waits for {vms}.",
   "waits.reboot": "Its reboot waits for {vms}.",
   "waits.shutdown": "Its shutdown waits for {vms}.",
-  "waits.until": "It goes on at {time} at the latest, or at once if you request that for this VM alone.",
+  "waits.until": "The request continues at {time} at the latest, or at once if you request that for this VM alone.",
   "schedule.daily": "Daily at {time}",
   "schedule.weekly": "Every {day} at {time}",
   "schedule.zone": "In your time zone, {zone}.",

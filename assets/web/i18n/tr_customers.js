@@ -81,7 +81,7 @@ export default {
   "project-create.said": "Proje oluşturuldu.",
   "project-change": "Düzenle…",
   "project-change.title": "{name} projesini düzenle",
-  "project-change.say": "Yeni müşteri, yedekler dahil projedeki her şeyi devralır. Eski müşteri, siz yeniden kurana kadar konuk sistemlerde oturum açabilir. Sıkı sözleşmelerde sanal makinelerin harici kimlikleri silinir; aksi halde eski hizmetler onları etkilemeye devam eder. Ardından doğru hizmetlerin kimliklerini girin.",
+  "project-change.say": "Yeni müşteri, yedekler dahil projedeki her şeyi devralır. Eski müşteri, siz yeniden kurana kadar konuk sistemlerde oturum açabilir. Sıkı sözleşmelerde sanal makinelerin harici kimlikleri silinir; aksi halde faturalama sisteminizdeki eski hizmetler onları etkilemeye devam eder. Ardından doğru hizmetlerin kimliklerini girin.",
   "project-change.do": "Kaydet",
   "project-change.said": "{name} değiştirildi.",
   "project-delete": "Sil…",

@@ -310,7 +310,7 @@ export default {
   "update-apply.on-node": "Bir düğümde /var/backups",
   "update-apply.do": "{release} sürümüne güncelle",
   "field.update-force": "Sağlık denetimlerinde kritik bulgular olsa da devam et",
-  "hint.update-force": "Yalnızca çözüm yeni sürümse.",
+  "hint.update-force": "Yalnızca yeni sürüm bu bulguları gideriyorsa.",
   "update-resume": "Sürdür…",
   "update-resume.title": "Sürdürülsün mü?",
   "update-resume.say": "Önce nedeni giderin. Bitmemiş düğümler sürümü yeniden denetler ve ardından sırayla kurar.",

@@ -25,7 +25,7 @@ def test_explain_prints_page_without_server() -> None:
     code, stdout, stderr = run_explain("pool-full")
     assert (code, stderr) == (0, "")
     first, *rest = stdout.splitlines()
-    assert first == "The pool has not enough room left (pool-full)"
+    assert first == "The pool does not have enough free space (pool-full)"
     assert "    girginosvm storage pool list" in rest
     assert max(map(len, rest)) <= 88
     assert json.loads(run_explain("pool-full", "-f", "json")[1])["commands"][0] == "girginosvm storage pool list"

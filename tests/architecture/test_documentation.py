@@ -57,7 +57,7 @@ def test_links_and_commands_are_valid(page: Path) -> None:
             selftest.build_parser().parse_args(words[1:])
         else:
             assert is_valid_command(words), command
-    for words in map(str.split, re.findall(r"`girginosvm ([a-z][a-z -]*)", text)):
+    for words in map(str.split, re.findall(r"`girginosvm ([a-z][a-z0-9 -]*)", text)):
         is_daemon = words[0] in dict(commands.DAEMONS)
         assert is_daemon or commands.match_command((*COMMANDS, *commands.LOCAL_COMMANDS), words)[0], words
 

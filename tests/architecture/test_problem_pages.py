@@ -32,6 +32,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("cli/rolling/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
     ("features/tenants/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers
     ("features/tenants/self_service/errors.py", "stored_code"): [],
+    ("features/vm/defaults/resolver.py", "f'{kind}-missing'"): ["pool-missing", "network-missing"],
     ("features/tenants/self_service/offer_commands.py", "f'{kind}-missing'"): [],  # those of the resolvers
     ("features/vm/interface/handlers.py", "error.code"): [],
     ("features/administration/update/bundles.py", "error.code"): [],
@@ -212,7 +213,7 @@ def is_valid_command(words: list[str]) -> bool:
         return True
     parser = command_parser.build_parser(command, "girginosvm", argparse.HelpFormatter, only_options=True)
     options = parser._option_string_actions
-    remaining, positionals = words[name_length:], 0
+    remaining, positionals, has_selection = words[name_length:], 0, False
     while remaining:
         argument = remaining.pop(0)
         if not argument.startswith("--"):
@@ -221,7 +222,9 @@ def is_valid_command(words: list[str]) -> bool:
             return False
         elif options[argument].nargs != 0:
             remaining.pop(0)
-            positionals += options[argument].dest in (*command["positionals"], "_filter")  # it stands for names
+            positionals += options[argument].dest in command["positionals"]
+            has_selection |= options[argument].dest.startswith(("_filter", "_select"))
+    positionals += has_selection  # it stands for names
     required = [field for field in command["fields"] if field.get("required")]
     minimum = sum(field["name"] in command["positionals"] for field in required)
     return minimum <= positionals <= len(command["positionals"])

@@ -72,6 +72,14 @@ def test_guest_that_forbids_commands_is_explained(pair):
     assert "explain guest-exec-disabled" in refused.stderr
 
 
+def test_paused_vm_is_refused_with_the_command_that_resumes_it(pair):
+    vm = run_vm(pair)
+    pair["n1"].call("POST", f"/v1/vms/{vm}/pause")
+    refused = vm_exec(pair["n1"], vm, "--", "true")
+    assert refused.returncode == 5
+    assert "girginosvm vm resume" in refused.stderr
+
+
 def test_vm_of_a_customer_is_refused_even_to_root(pair):
     pair["n1"].call("POST", "/v1/customers", {"name": "acme", "email": "ops@acme.example"})
     refused = vm_exec(pair["n1"], run_vm(pair, project="acme"), "--", "true")

@@ -82,7 +82,8 @@ def _with_meaning_of_key(words: list[str]) -> list[str]:
     if any(word.startswith(("--ceph-", "--key-file", "--idempotency-key")) for word in words):
         return words
     if not any(
-        word.partition("=")[0] in ("--path", "--volume-group", "--thin-pool", "--disk", "--nfs") for word in words
+        word.partition("=")[0] in ("--path", "--volume-group", "--thin-pool", "--disk", "--empty-disk", "--nfs")
+        for word in words
     ):
         return words  # the monitors were forgotten, and Ceph's secret must not be stored as an idempotency key
     return [re.sub(r"^--key(?==|$)", "--idempotency-key", word) for word in words]

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import AgentRequest, Command, action
-from girginosvm.core.errors import Forbidden, Invalid, field_error
+from girginosvm.core.errors import Conflict, Forbidden, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.peers import POSTED_PERMISSION
 from girginosvm.core.texts.messages import event_text
@@ -100,6 +100,9 @@ class RecordGuestCommand(Command, frozen=True, kw_only=True):
         if customer_of_vm(tx, vm.id):
             detail = phrase("VM {name} belongs to a customer, so no command can be run in it from here", name=vm.name)
             raise Forbidden("permission-missing", detail, hint=phrase("ask the customer to run it"))
+        if tx.one("SELECT 1 FROM vm_pause WHERE vm = ?", (vm.id,)):
+            detail = phrase("VM {name} is paused, and this change needs a running guest", name=vm.name)
+            raise Conflict("vm-paused", detail, hint=f"girginosvm vm resume {vm.name}")
         require_agent(tx, vm)
         text = event_text("vm.command-asked", name=vm.name, user=self.user, program=self.program)
         tx.event("vm.command-asked", "vm", vm.id, text)

@@ -1,12 +1,15 @@
 """Times in REST answers."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+_EPOCH: Final = datetime.fromtimestamp(0, UTC).replace(tzinfo=None)
+_MILLISECOND: Final = timedelta(milliseconds=1)
 
 
 def rfc3339(at_ms: int) -> str:
     """Format milliseconds since 1970 as RFC 3339 in UTC, with milliseconds."""
-    seconds, ms = divmod(at_ms, 1000)
-    return f"{datetime.fromtimestamp(seconds, UTC).isoformat()[:19]}.{ms:03d}Z"
+    return (_EPOCH + _MILLISECOND * at_ms).isoformat("T", "milliseconds") + "Z"
 
 
 def readable_time(at_ms: int) -> str:

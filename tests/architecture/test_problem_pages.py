@@ -223,7 +223,7 @@ def is_valid_command(words: list[str]) -> bool:
         elif options[argument].nargs != 0:
             remaining.pop(0)
             positionals += options[argument].dest in command["positionals"]
-            has_selection |= options[argument].dest.startswith(("_filter", "_select"))
+            has_selection |= options[argument].dest in ("_filter", "_tags", "_projects", "_plans", "_nodes")
     positionals += has_selection  # it stands for names
     required = [field for field in command["fields"] if field.get("required")]
     minimum = sum(field["name"] in command["positionals"] for field in required)

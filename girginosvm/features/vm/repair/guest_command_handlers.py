@@ -88,7 +88,7 @@ async def run_in_own_guest(context: NodeContext, request: RunInOwnGuest, actor: 
     except HostError as error:
         if error.code != "guest-exec-disabled":
             raise
-        raise HostError(error.code, error.detail, hint="girginosvm explain guest-exec-disabled") from error
+        raise HostError("guest-exec-disabled", error.detail, hint="girginosvm explain guest-exec-disabled") from error
     finally:
         running -= Counter((request.vm,))
 

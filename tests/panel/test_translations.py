@@ -11,7 +11,7 @@ CHECKS = tuple((Path(__file__).resolve().parents[2] / "girginosvm/features/monit
 WEB = Path(__file__).resolve().parents[2] / "assets" / "web"
 _LINE = re.compile(r'^  ("(?:[^"\\]|\\.)+"): ("(?:[^"\\]|\\.)*"),$', re.M)
 _STRING = re.compile(r'"([a-z][a-z0-9-]*(?:\.[A-Za-z0-9_-]+)*)"')
-_BUILT = re.compile(r"`([a-z.]*\.?)\$\{[^}]*\}(\.?[a-z]*)`")
+_BUILT = re.compile(r"`((?:[a-z][a-z.-]*)?\.?)\$\{[^}]*\}(\.?[a-z]*)`")
 
 
 def catalogue(language: str) -> dict[str, str]:

@@ -12,6 +12,7 @@ from uuid import UUID
 
 import msgspec
 
+from girginosvm.core.converter.nic_places import NicPlace
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Invalid
 from girginosvm.core.host.host_types import Limits, Link
@@ -64,6 +65,7 @@ class DescribedVm(SourceVm, frozen=True, kw_only=True):
     kept: KeptSettings = KeptSettings()
     disk_names: tuple[str, ...] = ()
     nic_names: tuple[str, ...] = ()
+    nic_places: tuple[NicPlace, ...] = ()
     disk_storages: tuple[str, ...] = ()
 
     def with_mapped_nics(self, pairs: Sequence[str]) -> DescribedVm:

@@ -8,6 +8,7 @@ import re
 from typing import Final
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.nic_places import NicPlace, esxi_place
 from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceDisk, SourceNic
@@ -81,6 +82,7 @@ async def describe(host: SourceHost, path: str, choice: DiskChoice) -> Described
         kept=settings.kept,
         disk_names=tuple(all_names),
         nic_names=tuple(interfaces),
+        nic_places=tuple(_place(config, name) for name in interfaces),
         disk_storages=tuple([await _datastore(host, disk) for disk in disks]),
     )
 
@@ -161,6 +163,12 @@ async def _is_locked(host: SourceHost, disk: SourceDisk) -> bool:
     """Return whether a disk is in use, which also shows a VM that runs on another host with the same datastore."""
     read = await host.run("dd", f"if={disk.path}", "count=1")
     return bool(read.status) and "resource busy" in read.errors
+
+
+def _place(config: dict[str, str], name: str) -> NicPlace:
+    slot = config.get(f"{name}.pcislotnumber", "")
+    model = values.printable(config.get(f"{name}.virtualdev", "").lower())
+    return esxi_place(int(slot) if re.fullmatch("[0-9]{1,4}", slot) else None, model)
 
 
 def _nic(config: dict[str, str], name: str) -> SourceNic:

@@ -7,6 +7,7 @@ from typing import Final
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.nic_places import NicPlace, libvirt_place
 from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceDisk, SourceNic
@@ -78,6 +79,7 @@ async def describe(host: SourceHost, name: str, choice: DiskChoice) -> Described
         remarks=(*remarks, *settings.remarks()),
         kept=settings.kept,
         disk_names=tuple(all_names),
+        nic_places=tuple(map(_place, interfaces)),
         disk_storages=tuple(map(_storage, disks)),
     )
 
@@ -154,6 +156,15 @@ async def _disk(host: SourceHost, disk: Element) -> SourceDisk:
         raise values.unsupported_disk(name, _attribute(disk, "source", "protocol") or kind)
     backing_files = [_attribute(file, ".", "file", "dev") for file in disk.findall(".//backingStore/source")]
     return await describe_disk(host, name, path, _attribute(disk, "driver", "type") or "raw", backing_files)
+
+
+def _place(interface: Element) -> NicPlace:
+    model = values.printable(_attribute(interface, "model", "type"))
+    address = [_attribute(interface, "address[@type='pci']", name) for name in ("bus", "slot", "function")]
+    if not all(re.fullmatch("0x[0-9a-f]{1,2}", part) for part in address):
+        return NicPlace(model=model)
+    bus, slot, function = (int(part, 16) for part in address)
+    return libvirt_place(bus, slot, function, model)
 
 
 def _nic(interface: Element) -> SourceNic:

@@ -6,6 +6,7 @@ import uuid
 from typing import Final
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.nic_places import NicPlace
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceNic
 from girginosvm.core.errors import Conflict
@@ -58,6 +59,8 @@ async def describe(host: SourceHost, devices: str, choice: DiskChoice) -> Descri
         nics=tuple(nics),
         remarks=(remark,) if in_use else (),
         disk_names=tuple(all_paths),
+        # A rescue system may name the interfaces in another way than the system on the disks.
+        nic_places=tuple(NicPlace(reported_name=n.network) if in_use else NicPlace(names=(n.network,)) for n in nics),
     )
 
 

@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.nic_places import NicPlace, proxmox_place
 from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceDisk, SourceNic
@@ -96,6 +97,7 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
         ),
         kept=settings.kept,
         disk_names=tuple(present),
+        nic_places=tuple(_place(config, key) for key in interfaces),
         disk_storages=tuple(values.first_match(r"([a-zA-Z][\w.-]*):", drives[name].get("file", "")) for name in names),
     )
 
@@ -159,6 +161,13 @@ async def _disk(host: SourceHost, vmid: str, name: str, drive: dict[str, str]) -
     if volume.endswith((".qcow2", ".vmdk")):
         disk_format = volume.rpartition(".")[2]
     return await describe_disk(host, name, path, drive.get("format", disk_format))
+
+
+def _place(config: dict[str, str], key: str) -> NicPlace:
+    options = _options(config[key], "model")
+    model = options.get("model") or next((name for name, value in options.items() if values.mac_address(value)), "")
+    index = values.number(key, key.removeprefix("net"))
+    return proxmox_place(index, values.printable(model), is_q35="q35" in config.get("machine", ""))
 
 
 def _nic(config: dict[str, str], key: str) -> SourceNic:

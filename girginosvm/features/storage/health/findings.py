@@ -13,7 +13,9 @@ from girginosvm.features.storage.health.records import HealthState, StoragePart
 
 
 class Rule(NamedTuple):
-    """One kind of finding. The placeholders of its advice are filled by ``advice_for``."""
+    """One kind of finding. The placeholders of its advice are filled by ``advice_for``.
+
+    A released command writes ``says`` into events, so its wording must not change."""
 
     state: HealthState
     says: Message
@@ -37,7 +39,7 @@ _REPAIR: Final = phrase("look for the cause on the node, and repair the file sys
 RULES: Final = {
     "missing": Rule(
         "fail",
-        phrase("the disk has disappeared"),
+        phrase("the disk has vanished"),
         phrase("connect it again, or replace it and then repair its RAID array or run girginosvm storage pool accept"),
     ),
     "offline": Rule("fail", phrase("the kernel has taken the disk offline"), _CABLES),
@@ -57,17 +59,17 @@ RULES: Final = {
     ),
     "raid-degraded": Rule(
         "fail",
-        phrase("the array is degraded: a disk is missing"),
+        phrase("the array lacks a disk"),
         phrase("replace the disk, and add the new one: mdadm /dev/{name} --add DEVICE", name="NAME"),
     ),
     "pool-problem": Rule(
         "fail", phrase("the pool cannot be used"), phrase("girginosvm storage pool list shows the reason")
     ),
-    "device-lost": Rule("fail", phrase("one of its disks has disappeared"), _CABLES),
+    "device-lost": Rule("fail", phrase("a disk below it has vanished"), _CABLES),
     "unreadable": Rule("fail", phrase("its file system or volume group cannot be read"), _REPAIR),
     "read-only": Rule("fail", phrase("its file system is read-only"), _REPAIR),
     "space-full": Rule("fail", phrase("it is full"), _MAKE_ROOM),
-    "inodes-full": Rule("fail", phrase("it has no free inodes"), _DELETE_FILES),
+    "inodes-full": Rule("fail", phrase("it has no room for more files"), _DELETE_FILES),
     "metadata-full": Rule("fail", phrase("the metadata of the thin pool is nearly full"), _EXTEND_METADATA),
     "pending-sectors": Rule("warn", phrase("the disk has sectors that it cannot read"), _REPLACE_SOON),
     "media-errors": Rule("warn", phrase("the disk has had errors that it could not correct"), _WATCH),
@@ -78,7 +80,7 @@ RULES: Final = {
     "smart-timeout": Rule("warn", phrase("the disk does not answer smartctl"), _CABLES),
     "raid-rebuilding": Rule("warn", phrase("the array is being rebuilt"), _SHOW_ARRAY),
     "space-low": Rule("warn", phrase("it has little free space"), _MAKE_ROOM),
-    "inodes-low": Rule("warn", phrase("it has few free inodes"), _DELETE_FILES),
+    "inodes-low": Rule("warn", phrase("it has room for few more files"), _DELETE_FILES),
     "metadata-low": Rule("warn", phrase("the metadata of the thin pool is filling up"), _EXTEND_METADATA),
     "unreachable": Rule(
         "unknown",
@@ -104,9 +106,7 @@ RULES: Final = {
             "smartctl --smart=on"
         ),
     ),
-    "asleep": Rule(
-        "unknown", phrase("the disk is in standby, and there is no SMART data from the last 24 hours"), _ASK_DISK
-    ),
+    "asleep": Rule("unknown", phrase("the disk sleeps, and has no SMART data of the last 24 hours"), _ASK_DISK),
     "kernel-log-unreadable": Rule(
         "unknown",
         phrase("the kernel's log cannot be read, so I/O errors are not seen"),

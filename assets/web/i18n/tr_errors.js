@@ -2376,7 +2376,7 @@ export default {
   "choose a wider range, or change that address; girginosvm net address list shows its VM": "daha geniş bir aralık seçin veya o adresi değiştirin; sanal makinesini girginosvm net address list gösterir",
   "cannot delete VM {name}: it is protected against deletion": "{name} sanal makinesi silinemez: silinmeye karşı korunuyor",
   "either name the nodes to upgrade, or use --all": "ya güncellenecek düğümleri belirtin ya da --all kullanın",
-  "switch that protection off first: girginosvm vm set {name} --no-delete-protection": "önce korumayı kaldırın: girginosvm vm set {name} --no-delete-protection",
+  "end that first: girginosvm vm set {name} --no-delete-protection": "önce korumayı kaldırın: girginosvm vm set {name} --no-delete-protection",
   "the VM is protected against deletion; contact your provider": "sanal makine silinmeye karşı korunuyor; sağlayıcınıza başvurun",
   "the role billing cannot remove the protection against deletion": "billing rolü silme korumasını kaldıramaz",
   "cannot change the group of VM {name}: node {node} {reason}": "{name} sanal makinesinin grubu değiştirilemez. {node} düğümü: {reason}",

@@ -88,7 +88,7 @@ def refuse_vm_deletion(invocation: Invocation, preview: Preview) -> None:
     """Refuse to delete a VM that is protected or running."""
     if preview.get("delete_protection"):
         detail = f"cannot delete VM {preview['name']}: it is protected against deletion"
-        hint = f"switch that protection off first: girginosvm vm set {preview['name']} --no-delete-protection"
+        hint = f"end that first: girginosvm vm set {preview['name']} --no-delete-protection"
         raise CliError("Conflict", "vm-delete-protected", detail, hint=hint)
     if _is_on(preview) and not invocation.values.get("force"):
         name = preview.get("name") or invocation.values.get("vm")

@@ -41,7 +41,10 @@ def test_kernel_that_was_given_up_is_not_booted_by_a_later_run():
             system.unbootable_kernels = []
         for packages, options, boots in (([OPENSSL], {}, 1), ([], {"reboot_only": True}, 1), ([GLIBC], {}, 2)):
             assert (await upgrade(run, hosts, *packages, **options), len(hosts.shutdowns)) == ("", boots)
-            assert (kernels(hosts), "given up" in left_out(run)[NEW_KERNEL]) == ((FIRST_KERNEL, FIRST_KERNEL), True)
+            assert (kernels(hosts), "was cancelled" in left_out(run)[NEW_KERNEL]) == (
+                (FIRST_KERNEL, FIRST_KERNEL),
+                True,
+            )
         assert await upgrade(run, hosts, Package("kernel-core", "6.2.0-2")) == ""
         assert kernels(hosts) == ("6.2.0-2.x86_64",) * 2
 

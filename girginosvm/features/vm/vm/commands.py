@@ -209,9 +209,7 @@ class DestroyVm(Command, frozen=True, kw_only=True):
             raise Conflict(
                 "vm-delete-protected",
                 phrase("cannot delete VM {name}: it is protected against deletion", name=row.name),
-                hint=phrase(
-                    "switch that protection off first: girginosvm vm set {name} --no-delete-protection", name=row.name
-                ),
+                hint=phrase("end that first: girginosvm vm set {name} --no-delete-protection", name=row.name),
             )
         report = tx.one("SELECT state FROM vm_found WHERE vm = ?", (self.vm,))
         if not self.force and (row.power == "on" or (report and report["state"] == "running")):

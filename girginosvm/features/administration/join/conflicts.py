@@ -74,13 +74,23 @@ def _is_being_deleted(db: Reader | Tx, vm: str) -> bool:
     return db.one("SELECT 1 FROM vm WHERE id = ? AND doomed <> ''", (vm,)) is not None
 
 
+@since(level=5, before=legacy.never)
+def _has_withdrawn_deletion(db: Reader | Tx, vm: str) -> bool:
+    """Return whether a recovery has ended the deletion of a VM. Its lost node may have carried the deletion out."""
+    sql = """SELECT 1 FROM vm JOIN event e ON e.noun = 'vm' AND e.subject_id = vm.id
+      WHERE vm.id = ? AND e.kind = 'vm.deletion-withdrawn' AND vm.power = 'off' AND NOT EXISTS (
+        SELECT 1 FROM operation o WHERE o.subject_id = vm.id AND o.created_index > e.log_index)"""
+    return db.one(sql, (vm,)) is not None
+
+
 def _find_node_conflicts(db: Reader | Tx, name: str, address: str, lost_id: str, imported_vms: set[str]) -> list[str]:
     conflicts = []
     abandoned_id = abandoned_join(db, name, address)
     missing_vms = [
         vm["name"]
         for vm in db.all("SELECT id, name FROM vm WHERE node = ? ORDER BY id", (lost_id,))
-        if vm["id"] not in imported_vms and not _is_being_deleted(db, vm["id"])
+        if vm["id"] not in imported_vms
+        and not (_is_being_deleted(db, vm["id"]) or _has_withdrawn_deletion(db, vm["id"]))
     ]
     if missing_vms:
         conflicts.append(

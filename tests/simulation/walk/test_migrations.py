@@ -173,6 +173,15 @@ def test_migration_names_the_bridge_that_the_target_lacks_and_ends():
     run_sequence(sequence)
 
 
+def test_migration_waits_for_the_image_while_the_agent_of_the_source_restarts():
+    async def sequence(run):
+        await run.do("crash_agent", node="h1")
+        await step(run, "MigrateVm", vm="web")
+        assert guests(run) == ["h2"]
+
+    run_sequence(sequence)
+
+
 def test_migration_names_the_image_that_the_target_fetches():
     async def sequence(run):
         with held(run, "h2", "images.receive"):

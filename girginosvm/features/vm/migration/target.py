@@ -64,6 +64,7 @@ from girginosvm.state.reader import Reader
 MAX_ARRIVALS: Final = 16
 _IMAGE_LIMIT_MIN: Final = 60  # the node continues the download, so a second attempt has less to wait for
 _NETWORK_LIMIT_MIN: Final = 2
+_PEER_LIMIT_MIN: Final = 1  # for a node that has the image and does not answer, as while its agent restarts
 # The filters of a VM are written while it is first checked, so the checks follow each other quickly at first.
 _FIRST_PAUSE_S: Final = 0.01
 _PAUSE_GROWTH: Final = 1.3
@@ -153,10 +154,12 @@ class Arrival:
     async def _wait_for_image_and_network(self) -> DesiredVm:
         """Return the VM with its new disks when this node has all that it needs, or raise HostError."""
         context, waiting, pause_s = self._context, Stopwatch(self._context), _FIRST_PAUSE_S
+        waiting_for_peer = Stopwatch(context)
         while True:
             if context.host_shutdown.has_begun():
                 raise host_shuts_down(context)
-            vm = await context.read(self._load_vm)
+            is_patient = waiting_for_peer.minutes() < _PEER_LIMIT_MIN
+            vm = await context.read(partial(self._load_vm, is_patient=is_patient))
             image = next((disk.waiting_for for disk in vm.disks if disk.waiting_for), vm.iso_waiting_for)
             image = image or await context.read(self._missing_former_image)
             self._waits_for = image or await self._missing_network(vm)
@@ -179,10 +182,11 @@ class Arrival:
             raise CANCELLED
         return new_disks(reader, self.row, self.row.generation)
 
-    def _load_vm(self, reader: Reader) -> DesiredVm:
+    def _load_vm(self, reader: Reader, *, is_patient: bool) -> DesiredVm:
         """Return the VM with the disks that it gets here. Raises HostError if this node has failed to fetch an image.
 
         A full copy of an image arrives as a whole, so such a disk does not need the image here. Nor does a shared one.
+        With ``is_patient``, a node that has not answered is not a failure yet: this node asks it again.
         """
         context, row = self._context, self.row
         arriving = self._load_new_disks(reader)
@@ -203,6 +207,7 @@ class Arrival:
                 )
             )
         sql = "SELECT problem FROM image_copy WHERE image = ? AND node = ? AND state <> 'ready'"
+        sql += " AND problem_code <> 'node-unreachable'" if is_patient else ""
         for image in filter(None, images):
             if reason := reader.value(sql, (image, context.node)):
                 detail = phrase("node {node} cannot get the image: {reason}", node=context.node_name, reason=reason)

@@ -115,9 +115,11 @@ def test_team_chooses_a_policy_by_its_tag_and_protects_the_vm(open_panel: OpenPa
     assert node.call("GET", "/v1/vms/app/summary")["backup_policies"] == ["tagged"]
     tiles = page.locator(".vm-protection")
     expect(tiles).to_contain_text("Not protectedIf its host fails")
+    node.call_ok("POST", "/v1/vm-defaults", {"protection": "on"})
     press(tiles, "Protect…")
     submit(page)
     expect(tiles).to_contain_text("Not protected yet")
+    node.call_ok("POST", "/v1/vm-defaults", {"protection": "auto"})
     page.locator(".tabs").get_by_role("link", name="Protection").click()
     press(page, "End protection…")
     submit(page)

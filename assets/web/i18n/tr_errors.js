@@ -3000,6 +3000,7 @@ export default {
   "VM {name} is being deleted at the request of another user": "{name} sanal makinesi başka birinin isteğiyle siliniyor",
   "wait until that is done": "bitmesini bekleyin",
   "an operator has protected VM {name} against deletion": "bir operatör {name} sanal makinesini silinmeye karşı korumaya almış",
+  "only an operator can protect this VM, because protection is not the default in project {project}": "{project} projesinde koruma varsayılan olmadığı için bu sanal makineyi yalnızca bir operatör korumaya alabilir",
   "only an operator can end the protection of VM {name}": "{name} sanal makinesinin korumasını yalnızca bir operatör kaldırabilir",
   "VM {name} cannot leave its plan: it has used up the traffic of that plan": "{name} sanal makinesi planından çıkamaz: planın trafik kotasını doldurmuş",
   "only an operator can change the customer of VM {name}": "{name} sanal makinesinin müşterisini yalnızca bir operatör değiştirebilir",

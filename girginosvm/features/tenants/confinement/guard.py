@@ -10,7 +10,7 @@ from __future__ import annotations
 from girginosvm.core.action import Command
 from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.network.firewall.commands import ConfirmFirewall, SetFirewall, SetPreset
-from girginosvm.features.tenants.confinement import decisions, firewall, records, stored_limits, suspended
+from girginosvm.features.tenants.confinement import decisions, firewall, protection, records, stored_limits, suspended
 from girginosvm.features.tenants.self_service import offer_checks
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.schedule.commands import RemoveSchedule
@@ -27,6 +27,7 @@ def check(tx: Tx, command: Command) -> None:
         suspended.require_untouched(tx, command)
         stored_limits.require_room(tx, command)
         offer_checks.require_offers(tx, command)
+        protection.require_allowed(tx, command)
         if is_safeguard_on(tx, "operator-decisions"):
             _require_decisions_kept(tx, command)
     records.note_author(tx, command)

@@ -125,7 +125,7 @@ class SimulatedMigrations(FakeMigrations):
         if not target.knows_migration(spec.vm):
             raise HostError("libvirt-refused", "the target no longer listens")
         domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)
-        if domain.power is not PowerState.RUNNING:
+        if domain.power not in (PowerState.RUNNING, PowerState.PAUSED):
             raise HostError("domain-off", "the VM is not running")
         disks = tuple(msgspec.structs.replace(disk, path=spec.disks.get(disk.path, disk.path)) for disk in domain.disks)
         self._domains.require_responding(spec.vm)

@@ -7,6 +7,7 @@ import pytest
 from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, EndMaintenance
 from girginosvm.features.ha.failover.policy_commands import DisarmHa, PauseFailover
 from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.pause.commands import PauseVm
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
 from tests.support.member_records import FIRST, SECOND
@@ -206,3 +207,25 @@ def test_fault_during_the_shutdown_keeps_promises(fault):
     fails if the VM is not protected and writing again after the repair, or a node stays cordoned."""
     for after_steps in range(1, 26, 2):
         run_with_fault(fault, after_steps)
+
+
+@pytest.mark.parametrize("can_migrate", [True, False])
+def test_paused_vm_moves_paused_or_stays_off(can_migrate):
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.run(PauseVm(vm=vm))
+        await cluster.run_for(10)
+        cluster.set_cuts(() if can_migrate else {"migration"})
+        await Shutdown(cluster.first).finish()
+        cluster.set_cuts(())
+
+        async def outcome():
+            await cluster.run_for(60)
+            return node_of(cluster, vm), cluster.value("SELECT state FROM vm_found WHERE vm = ?", vm)
+
+        assert await outcome() == ((SECOND, "paused") if can_migrate else (FIRST, "stopped"))
+        cluster.first.start()
+        assert await outcome() == (FIRST, "paused" if can_migrate else "stopped")
+        assert (cluster.answering(vm), len(cluster.engine.event_texts("vm.left-off"))) == ([], int(not can_migrate))
+
+    simulate(scenario)

@@ -75,6 +75,8 @@ async def test_backups_before_in_and_after_a_hibernation_have_every_write(node: 
     await node.write(vm, 0, "a")
     await snapshots.save_memory(vm.id, memory_of(vm).memory_path)
     await node.back_up(vm, "two", "one")
+    await snapshots.create(SnapshotSpec(vm=vm.id, id="s", disks=vm.disks))
+    assert await state(node) == (PowerState.STOPPED, "saved")  # another reason would discard the memory
     await snapshots.load_memory(memory_of(vm))
     await node.drivers.domains.start(vm.id, generation=1)
     await node.write(vm, 0, "b", MIB)

@@ -838,6 +838,7 @@ export default {
   "says.event.vm.memory-discarded.asked": "{name} sanal makinesinin kayıtlı belleği silindi",
   "says.event.vm.memory-discarded.moved": "başka bir düğüm devraldığı için {name} sanal makinesinin kayıtlı belleği silindi",
   "says.event.vm.memory-discarded.changed": "diskleri ya da donanımı değiştiği için {name} sanal makinesinin kayıtlı belleği silindi",
+  "says.event.vm.memory-discarded.ran": "konuk sistem bellek kaydedildikten sonra çalıştığı için {name} sanal makinesinin kayıtlı belleği silindi",
   "says.event.vm.memory-discarded.customer": "müşterisinden ayrıldığı için {name} sanal makinesinin kayıtlı belleği silindi",
   "says.event.vm.memory-discarded.unused": "{name} sanal makinesi baştan açıldı, çünkü kayıtlı belleği yoktu ya da daha önce kullanılmıştı",
   "says.event.cluster.restored": "merkez, {time} tarihli {backup} yedeğinden geri yüklendi; yedekteki sanal makine sayısı: {count}",

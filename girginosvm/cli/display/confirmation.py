@@ -13,6 +13,7 @@ from girginosvm.cli.commands import CommandField, Invocation, translate_error
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
+from girginosvm.cli.running.saved_memory import warn_of_saved_memory
 from girginosvm.cli.running.steps import Step, find_step
 from girginosvm.core.texts.command_names import shown_name
 
@@ -62,6 +63,8 @@ def dry_run(invocations: Sequence[Invocation], client: Client, console: Console)
             if note := _own_step(invocation, "warn", value):
                 console.print_message(note)
             _warn_of_refusal(invocation, value, console)
+        if isinstance(value, dict):
+            warn_of_saved_memory(invocation, value, client, console)
     names = [str(value) for invocation in invocations for value in invocation.positional_values.values()]
     console.print_message(f"dry run: {_command_line(first, console.prog, names)}: nothing was changed")
     return 0

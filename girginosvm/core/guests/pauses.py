@@ -34,6 +34,9 @@ _KINDS: Final[dict[str, PauseKind]] = {
     PANICKED: "crash",
 }
 
+# The reasons of a stopped domain whose guest has run, and has not ended by the saving of its memory.
+ENDED_WITHOUT_SAVING: Final = frozenset(("shutdown", "destroyed", "crashed"))
+
 
 def pause_kind(reason: str) -> PauseKind:
     """Return what a pause means. A guest cannot continue after a ``crash``, although its QEMU still exists."""

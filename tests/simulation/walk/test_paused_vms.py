@@ -7,6 +7,8 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.backup.recovery.plan import RecoveryRequest
+from girginosvm.features.backup.recovery.queries import _foresee
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up, backups, with_destination
 from tests.simulation.walk.test_migrations import until
@@ -256,3 +258,50 @@ def test_paused_vm_gets_its_protection_and_resume_does_not_wait_for_that():
         assert (guest(run), run.find_vm("web").disks[0].path[:9]) == (("h1", "paused", "user"), "/dev/drbd")
 
     run_sequence(sequence)
+
+
+@pytest.mark.parametrize("agent", ["runs", "returns first", "returns after the request to start"])
+def test_memory_is_discarded_after_another_program_has_booted_the_vm(agent):
+    async def sequence(run):
+        await step(run, "HibernateVm", vm="web")
+        domains, vm = run.cluster.node("h1").host.domains, run.find_vm("web").id
+        if agent != "runs":
+            await run.do("stop_agent", node="h1", seconds=1)
+        await domains.start(vm, generation=(await domains.observe([vm]))[0].generation)
+        if agent != "runs":
+            domains.kill(vm, reason="shutdown")
+        if agent != "returns after the request to start":
+            await run.do("start_agent", node="h1")
+            await run.do("wait", seconds=60)
+            assert (run.find_vm("web").state, saved_files(run)) == ("stopped", [])
+        assert await run.do("StartVm", vm="web") == ""
+        if agent == "returns after the request to start":
+            await run.do("start_agent", node="h1")
+        await run.settle()
+        assert (guest(run), saved_files(run)) == (("h1", "running", "booted"), [])
+        assert len(events(run, "vm.memory-discarded")) == 1
+
+    run_sequence(sequence)
+
+
+def test_takeover_by_a_user_needs_the_memory_discarded():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await step(run, "HibernateVm", vm="web")
+        await run.do("cut_power", node="h1", seconds=20)
+        assert run.find_vm("web").state == "hibernated"  # clients offer to discard the memory only in this state
+        assert await run.do("PromoteReplica", vm="web", force=True) == "vm-hibernated"
+        assert await run.do("HibernateVm", vm="web", discard_memory=True) == ""
+        await step(run, "PromoteReplica", vm="web", force=True)
+        assert (run.find_vm("web").node, saved_files(run)) == ("h2", [])
+
+    run_sequence(sequence)
+
+
+@with_destination
+async def test_preview_of_a_recovery_foresees_the_refusal_for_a_hibernated_vm(run):
+    await back_up(run)
+    await step(run, "HibernateVm", vm="web")
+    await run.do("cut_power", node="h1", seconds=20)
+    preview = _foresee(run.cluster.engine.reader, run.find_vm("web").id, RecoveryRequest(), 0, None)
+    assert preview.refusal.code == await run.do("RecoverVm", vm="web") == "vm-hibernated"

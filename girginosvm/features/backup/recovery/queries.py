@@ -26,6 +26,7 @@ from girginosvm.features.backup.vm_restore.commands import TargetPool
 from girginosvm.features.backup.vm_restore.request import as_remarks
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.pause.records import hibernated_error, is_hibernated
 from girginosvm.features.vm.start_order.turns import expected_vms
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.tasks import kept_power
@@ -99,6 +100,8 @@ def _foresee(
         plan = plan_recovery(reader, row, request, earlier)
     except Problem as problem:
         return replace(answer, **refusal_fields(problem))
+    if is_hibernated(reader, row.id):
+        return replace(answer, **refusal_fields(hibernated_error(row.name)))
     answer = replace(answer, node=nodes.node_name(reader, plan.node))
     if isinstance(plan, Takeover):
         return replace(answer, way="takeover", remarks=as_remarks(plan.remarks))

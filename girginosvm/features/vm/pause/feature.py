@@ -63,6 +63,7 @@ MANIFEST: Final = Feature(
         "vm.memory-discarded.asked": _DISCARDED,
         "vm.memory-discarded.moved": f"{_DISCARDED}, because another node has taken the VM over",
         "vm.memory-discarded.changed": f"{_DISCARDED}, because its disks or its hardware have changed",
+        "vm.memory-discarded.ran": f"{_DISCARDED}, because its guest has run since the memory was saved",
         "vm.memory-discarded.customer": f"{_DISCARDED}, because the VM has left its customer",
         "vm.memory-discarded.unused": "VM {name} has booted, because its saved memory was missing or had been used",
     },

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.guests.pauses import ENDED_WITHOUT_SAVING
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.processor import service as processors
@@ -62,12 +63,15 @@ def check(tx: Tx, vm: Vm, saved: Hibernation) -> None:
 
     What the cluster has done by itself, such as a failover, cannot be refused. The memory is discarded then.
     """
+    found = find_observed(tx, vm.id)
     has_work = not HARMLESS_WORK.issuperset(new_work(tx, vm.id))
     if has_work or fingerprint(tx, vm) != saved.fingerprint:
         if not tx.actor.is_node or (has_work and vm.node == saved.node):
             raise hibernated_error(vm.name)
         discard(tx, vm, "moved" if vm.node != saved.node else "changed")
-    elif (found := find_observed(tx, vm.id)) and found.state == "running" and found.generation >= saved.generation:
+    elif found and found.state in ("stopped", "crashed") and found.reason in ENDED_WITHOUT_SAVING:
+        discard(tx, vm, "ran")
+    elif found and found.state == "running" and found.generation >= saved.generation:
         if found.reason == "booted":
             discard(tx, vm, "unused")
         else:  # its node has deleted the file before it let the guest continue

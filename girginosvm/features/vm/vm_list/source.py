@@ -16,6 +16,8 @@ _HAS_LAST_STATE: Final = "found.generation > 0 AND found.state <> 'gone'"
 # This expression gives the public state of a VM, from its desired and its reported state. Its parameter lists the
 # unresponsive nodes. Their VMs keep the last reported state, because newer requests have not reached them.
 PUBLIC_STATE: Final = f"""CASE
+  WHEN vm.power = 'off' AND found.state = 'stopped' AND vm.doomed = '' AND
+    EXISTS (SELECT 1 FROM vm_hibernation h WHERE h.vm = vm.id AND h.generation > 0) THEN 'hibernated'
   WHEN {_HAS_LAST_STATE} AND vm.node IN (SELECT value FROM json_each(?)) THEN found.state
   WHEN vm.doomed <> '' THEN 'destroying'
   WHEN found.state IS NULL OR found.generation = 0 THEN
@@ -24,8 +26,6 @@ PUBLIC_STATE: Final = f"""CASE
   WHEN vm.power = 'on' AND found.state = 'stopped' AND
     NOT (found.reason = 'shutdown' AND found.generation = vm.generation) THEN 'starting'
   WHEN vm.power = 'off' AND found.state = 'running' THEN 'stopping'
-  WHEN vm.power = 'off' AND found.state = 'stopped' AND
-    EXISTS (SELECT 1 FROM vm_hibernation h WHERE h.vm = vm.id AND h.generation > 0) THEN 'hibernated'
   WHEN vm.power = 'off' AND found.state = 'crashed' THEN 'stopped'
   ELSE found.state END"""
 # The columns that come from the rows of a VM in ``vm``, ``vm_found`` and ``node``.

@@ -280,3 +280,23 @@ def test_restore_only_previews_until_it_is_confirmed(agent, run_cli, monkeypatch
     result = run_cli(f"restore /center.tar.zst {option}", terminal=bool(answer))
     assert (result.code, text in result.stderr) == (code, True)
     assert [request.json.get("confirm", False) for request in agent.requests] == [False]
+
+
+@pytest.mark.parametrize("state", ["hibernated", "stopped"])
+@pytest.mark.parametrize(
+    "words",
+    [
+        "ha promote web01",
+        "vm disk rm web01 --number 1",
+        "vm rebuild web01 --image tiny",
+        "vm snapshot revert web01 old",
+        "vm backup restore 5d0c9a1e --replace",
+    ],
+)
+def test_dry_run_foresees_the_refusal_for_a_hibernated_vm(agent, run_cli, words, state) -> None:
+    agent.on("GET", "/v1/vms/web01", (200, VM | {"state": state}))
+    agent.on("GET", "/v1/vms/web01/snapshots/old", (200, {"name": "old"}))
+    agent.on("GET", "/v1/vm-backups/5d0c9a1e", (200, {"id": "5d0c9a1e", "vm": "web01"}))
+    agent.on("GET", "/v1/vm-backups/5d0c9a1e/restore?replace=true", (200, {"name": "web01"}))
+    result = run_cli(f"{words} --dry-run -f json")
+    assert (result.code, "refused: VM web01 is hibernated" in result.stderr) == (0, state == "hibernated"), result

@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.guests.pauses import ENDED_WITHOUT_SAVING
 from girginosvm.core.headroom import headroom_for
 from girginosvm.core.host.host_types import (
     Acceleration,
@@ -195,6 +196,8 @@ class StepExecutor:
         host, disks = self._context.host, tuple(disk_spec(vm, disk) for disk in vm.disks)
         spec = SnapshotSpec(vm=vm.id, id="", disks=disks, memory_path=vm.saved_memory, domain=self.domain_spec(vm))
         await host.volumes.observe(os.path.dirname(vm.saved_memory), ())
+        if any(domain.reason in ENDED_WITHOUT_SAVING for domain in await host.domains.observe([vm.id])):
+            await host.volumes.remove(vm.saved_memory)  # another program has booted the VM, so its disks are newer
         await disk_readers(self._context).release(vm.id)
         try:
             await host.snapshots.load_memory(spec)

@@ -137,7 +137,7 @@ def _warnings(guest: FoundInterface, nic: SourceInterface) -> Iterator[Message]:
     if guest.mac_file and guest.mac != nic.new_mac:
         yield phrase(
             "{path} in the guest applies only to the MAC address {old}, but interface {number} has {new}; "
-            "correct the file on the console, or give the interface the old address",
+            "correct the file on the console, or import with --mac {number}={old}",
             path=guest.mac_file,
             old=guest.mac,
             number=nic.number,
@@ -151,7 +151,7 @@ def _warnings(guest: FoundInterface, nic: SourceInterface) -> Iterator[Message]:
     if guest.own_mac and guest.own_mac != nic.new_mac:
         yield phrase(
             "the guest gives interface {number} the MAC address {mac}, which anti-spoofing blocks; "
-            "give the interface that address",
+            "remove that setting on the console, or import with --mac {number}={mac}",
             number=nic.number,
             mac=guest.own_mac,
         )

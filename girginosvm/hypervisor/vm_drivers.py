@@ -11,7 +11,7 @@ from girginosvm.core.backup.exports import Export, ExportSpec, ObservedExport
 from girginosvm.core.guests.programs import EndedProgram
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
-from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
+from girginosvm.core.host.probe_types import GuestActivity, IsolatedNic, NicAnswers, ProbedInterface
 from girginosvm.core.host.vm_types import Consistency, Counters, Definition, SnapshotFiles, SnapshotSpec
 
 
@@ -222,6 +222,13 @@ class GuestProbes(Protocol):
         """Return the interfaces whose TCP port has accepted a connection since the last call, and probe them again.
 
         For ``exchange`` a refusal is an answer, too. The two do not affect each other.
+        """
+        ...
+
+    async def probe_isolated(self, vm: str, nics: tuple[IsolatedNic, ...]) -> dict[str, NicAnswers]:
+        """Return what a guest has answered so far on its isolated interfaces, by MAC address, and probe it again.
+
+        An interface that cannot be reached is left out. A call without interfaces ends the probes of the VM.
         """
         ...
 

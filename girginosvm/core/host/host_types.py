@@ -8,6 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.core.headroom import Headroom
+from girginosvm.core.host.probe_types import IsolatedNic
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.passthrough import PassedDevice
@@ -141,6 +142,7 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     boot_targets: tuple[str, ...] = ()  # the disks that the firmware tries, in order; empty: only the first
     smbios_uuid: str = ""  # empty: the guest sees ``id``
     host_devices: tuple[PassedDevice, ...] = ()  # only in the definition from which a guest boots at once
+    isolated_nics: tuple[IsolatedNic, ...] = ()  # in place of ``nics``, for a trial boot
 
     def with_serials_of(self, used: tuple[DiskSpec, ...]) -> DomainSpec:
         """Let the disks that a guest uses keep their serial numbers, so that none is taken for a removed disk."""

@@ -26,3 +26,25 @@ class GuestActivity(msgspec.Struct, frozen=True, kw_only=True):
     sent_frames: int = 0
     disk_requests: int = 0
     memory_report_s: int = 0
+
+
+class IsolatedNic(msgspec.Struct, frozen=True, kw_only=True):
+    """An interface that is in no network. Its frames go to the Unix socket ``socket``, and nowhere else.
+
+    ``addresses`` are the IP addresses at which the guest is expected. ``gateway`` is set if the guest's IPv4 subnet has
+    no room for a neighbour.
+    """
+
+    mac: str
+    socket: str
+    is_connected: bool = True
+    addresses: tuple[str, ...] = ()
+    gateway: str = ""
+
+
+class NicAnswers(msgspec.Struct, frozen=True, kw_only=True):
+    """What a guest has shown on an isolated interface. ``addresses`` may include some that were not expected."""
+
+    addresses: tuple[str, ...] = ()
+    has_ssh: bool = False
+    asks_dhcp: bool = False

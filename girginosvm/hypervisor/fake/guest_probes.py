@@ -6,7 +6,7 @@ import itertools
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
-from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
+from girginosvm.core.host.probe_types import GuestActivity, IsolatedNic, NicAnswers, ProbedInterface
 from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -36,6 +36,20 @@ class FakeGuestProbes:
         answering = await self._running() - self._state.section("guest_faults").keys() if interfaces else set()
         accepted, self._accepted = self._accepted, frozenset(each for each in interfaces if each.vm in answering)
         return accepted.intersection(interfaces)
+
+    async def probe_isolated(self, vm: str, nics: tuple[IsolatedNic, ...]) -> dict[str, NicAnswers]:
+        """A guest without a fault answers on the addresses that are asked for, and uses DHCP if there are none."""
+        await self._state.apply_faults("guest_probes.probe_isolated")
+        if not nics or vm not in await self._running():
+            return {}
+        if vm in self._state.section("guest_faults"):
+            return {nic.mac: NicAnswers() for nic in nics}
+        return {
+            nic.mac: NicAnswers(addresses=nic.addresses, has_ssh=bool(nic.addresses), asks_dhcp=not nic.addresses)
+            if nic.is_connected
+            else NicAnswers()
+            for nic in nics
+        }
 
     async def ask_agent(self, vm: str) -> bool:
         """See ``GuestProbes``."""

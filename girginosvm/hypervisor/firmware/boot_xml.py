@@ -7,10 +7,10 @@ from xml.etree import ElementTree as ET
 
 from girginosvm.core.host.host_types import DomainSpec
 
-_QEMU_URI: Final = "http://libvirt.org/schemas/domain/qemu/1.0"
+QEMU_URI: Final = "http://libvirt.org/schemas/domain/qemu/1.0"
 _UUID_OPTION: Final = "type=1,uuid="
 
-ET.register_namespace("qemu", _QEMU_URI)
+ET.register_namespace("qemu", QEMU_URI)
 
 
 def set_boot_order(root: ET.Element, spec: DomainSpec) -> None:
@@ -35,14 +35,20 @@ def parse_boot_targets(root: ET.Element) -> tuple[str, ...]:
 
 def add_smbios_uuid(root: ET.Element, uuid: str) -> None:
     """Pass the UUID straight to QEMU, since libvirt's ``sysinfo`` accepts only that of the domain."""
-    line = ET.SubElement(root, f"{{{_QEMU_URI}}}commandline")
-    for argument in ("-smbios", _UUID_OPTION + uuid):
-        ET.SubElement(line, f"{{{_QEMU_URI}}}arg", value=argument)
+    add_qemu_arguments(root, "-smbios", _UUID_OPTION + uuid)
+
+
+def add_qemu_arguments(root: ET.Element, *arguments: str) -> None:
+    """Append arguments to QEMU's command line."""
+    line = root.find(tag := f"{{{QEMU_URI}}}commandline")
+    line = ET.SubElement(root, tag) if line is None else line
+    for argument in arguments:
+        ET.SubElement(line, f"{{{QEMU_URI}}}arg", value=argument)
 
 
 def parse_smbios_uuid(root: ET.Element) -> str:
     """Return the UUID of ``add_smbios_uuid``, or an empty text."""
-    arguments = (each.get("value", "") for each in root.iterfind("commandline/arg", {"": _QEMU_URI}))
+    arguments = (each.get("value", "") for each in root.iterfind("commandline/arg", {"": QEMU_URI}))
     return next((text.removeprefix(_UUID_OPTION)[:36] for text in arguments if text.startswith(_UUID_OPTION)), "")
 
 

@@ -9,7 +9,8 @@ from typing import Any, Final
 import libvirt
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
+from girginosvm.core.host.probe_types import GuestActivity, IsolatedNic, NicAnswers, ProbedInterface
+from girginosvm.hypervisor.guest_probe.isolated_probes import IsolatedProbes
 from girginosvm.hypervisor.guest_probe.png import as_png
 from girginosvm.hypervisor.guest_probe.tap_probes import TapProbes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -34,6 +35,7 @@ class LibvirtGuestProbes:
     def __init__(self, connection: LibvirtConnection) -> None:
         self._connection = connection
         self._taps, self._ports = TapProbes(), TapProbes(must_accept=True)
+        self._isolated = IsolatedProbes()
         self._questions, self._calls = asyncio.Semaphore(_MAX_CALLS), asyncio.Semaphore(_MAX_CALLS)
 
     async def exchange(self, interfaces: tuple[ProbedInterface, ...]) -> frozenset[str]:
@@ -43,6 +45,10 @@ class LibvirtGuestProbes:
     async def open_ports(self, interfaces: tuple[ProbedInterface, ...]) -> frozenset[ProbedInterface]:
         """See ``GuestProbes``."""
         return await asyncio.to_thread(self._ports.answering, interfaces)
+
+    async def probe_isolated(self, vm: str, nics: tuple[IsolatedNic, ...]) -> dict[str, NicAnswers]:
+        """See ``GuestProbes``."""
+        return self._isolated.exchange(vm, nics)
 
     async def ask_agent(self, vm: str) -> bool:
         """See ``GuestProbes``."""

@@ -29,6 +29,7 @@ from girginosvm.core.host.host_types import (
 from girginosvm.core.storage.sources import libvirt_source, source_of
 from girginosvm.hypervisor.firmware import boot_xml
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
+from girginosvm.hypervisor.guest_probe.isolated_xml import add_isolated_nics
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_nested, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
 from girginosvm.hypervisor.passthrough.device_xml import add_host_devices, ordinary_interfaces, parse_host_devices
@@ -159,6 +160,8 @@ def domain_xml(
         boot_xml.set_boot_order(root, spec)
     if spec.smbios_uuid:
         boot_xml.add_smbios_uuid(root, spec.smbios_uuid)
+    if spec.isolated_nics:
+        add_isolated_nics(root, spec.isolated_nics, spec.nic_model)
     ET.indent(root)
     return ET.tostring(root, encoding="unicode") + "\n"
 
@@ -202,7 +205,7 @@ def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     add_sata_ports(devices)
     _add(devices, "controller", type="usb", model="qemu-xhci")
     _add(devices, "controller", type="pci", index=0, model="pcie-root")
-    for index in range(len(spec.disks) + len(spec.nics) + _FIXED_DEVICES + _SPARE_PORTS):
+    for index in range(len(spec.disks) + len(spec.nics) + len(spec.isolated_nics) + _FIXED_DEVICES + _SPARE_PORTS):
         _add(devices, "controller", type="pci", index=index + 1, model="pcie-root-port")
     for nic in spec.nics:
         _add_nic(devices, nic, spec.limits, spec.nic_model)

@@ -8,6 +8,7 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from girginosvm.core.passthrough import USB_PREFIX, PassedDevice
+from girginosvm.hypervisor.guest_probe.isolated_xml import is_isolated
 
 _ALIAS: Final = "ua-host-"  # libvirt keeps aliases that begin with ua-
 _PCI_PARTS: Final = ("domain", "bus", "slot", "function")
@@ -56,8 +57,8 @@ def _own_alias(element: ET.Element) -> str:
 
 
 def ordinary_interfaces(root: ET.Element) -> list[ET.Element]:
-    """Return the interfaces of a domain without the virtual functions that ``add_host_devices`` has added."""
-    return [nic for nic in root.iterfind("devices/interface") if not _own_alias(nic)]
+    """Return the interfaces of a domain without the virtual functions of ``add_host_devices``, and isolated ones."""
+    return [nic for nic in root.iterfind("devices/interface") if not (_own_alias(nic) or is_isolated(nic))]
 
 
 def parse_host_devices(root: ET.Element) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from girginosvm.features.shared.vm_summary import VmSummary
 
 ImportState = Literal["copying", "waiting", "paused", "converting", "done", "failed", "cancelled"]
 TrialResult = Literal["running", "passed", "unconfirmed", "failed", "cancelled"]
+InterfaceResult = Literal["answered", "other-address", "dhcp", "silent", "disconnected", "untested"]
 PauseBasis = Literal["", "first-pass", "later-pass", "other-vms"]
 
 
@@ -24,6 +25,21 @@ class Trial(msgspec.Struct, frozen=True, kw_only=True):
     duration_s: int
     problem: ErrorInfo | None = None
     has_screenshot: bool = False
+
+
+class TriedInterface(msgspec.Struct, frozen=True, kw_only=True):
+    """An interface in a trial boot. ``answered`` has the addresses on which the guest has answered.
+
+    The result is ``answered`` if one of them is ``expected``, or if none is expected. Otherwise the guest has only an
+    ``other-address``, has asked for ``dhcp``, or was ``silent``. ``has_ssh`` says that TCP port 22 was open.
+    """
+
+    number: int
+    mac: str
+    result: InterfaceResult
+    expected: tuple[str, ...] = ()
+    answered: tuple[str, ...] = ()
+    has_ssh: bool = False
 
 
 class VmImport(msgspec.Struct, frozen=True, kw_only=True):

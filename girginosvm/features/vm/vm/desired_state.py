@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host.host_types import SEED_SERIAL, disk_target
+from girginosvm.core.host.probe_types import IsolatedNic
 from girginosvm.core.host.processor_types import GuestProcessor, HostProcessor
 from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.storage.disks import DiskAbilities
@@ -104,6 +105,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     firmware: str
     disks: tuple[DesiredDisk, ...]
     nics: tuple[DesiredNic, ...]
+    isolated_nics: tuple[IsolatedNic, ...] = ()  # never stored; a trial boot sets them in place of ``nics``
     ssh_keys: tuple[str, ...] = ()
     user_data: str = ""
     password_hash: str = ""  # of root; encrypted

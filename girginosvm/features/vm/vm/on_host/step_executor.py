@@ -336,6 +336,7 @@ class StepExecutor:
                 NicSpec(nic.mac, nic.bridge, nic.tap, nic.assigned, nic.mtu, vm.options.link(nic.number).is_connected)
                 for nic in vm.nics
             ),
+            isolated_nics=vm.isolated_nics,
             serial_log=str(self._context.serial_log_path(vm.id)),
             serial_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.serial")),
             vnc_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.vnc")),

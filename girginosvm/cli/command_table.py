@@ -7663,8 +7663,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/imports/{name}/trial',
         'kind': 'command',
-        'summary': 'Boot the copy of a waiting import, without network',
-        'doc': 'The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is saved for `vm import show --screenshot`. The next pass of the import undoes everything that the trial boot has written.',
+        'summary': 'Boot the copy of a waiting import, in no real network',
+        'doc': 'The source keeps running. The copy runs until its guest agent answers or the time is over. The result says for each interface whether the guest has answered on its address, and the screen is saved for `vm import show --screenshot`. The next pass of the import undoes everything that the trial boot has written.',
         'positionals': ['name'],
         'examples': [
             'girginosvm vm import try web01 --duration 300',

@@ -118,7 +118,7 @@ def test_loader_is_found_with_secure_boot_in_a_trial_and_afterwards(node, source
     vm = node("vm", "import", url, "--name", "web", "--network", "lab", *sign_in(source))["id"]
     node("vm", "import", "try", "web", "--duration", "600", "--no-wait")
     wait_until(node.host.qemu_pids, 60, "the trial guest")
-    assert "<interface" not in node.host.run("virsh", "dumpxml", vm).stdout
+    assert "br-vsw" not in node.host.run("virsh", "dumpxml", vm).stdout
     wait_for_program(node, "web", "signed")
     assert "path" in LocalApi(node.host.root).call("POST", "/v1/vms/web/console", {"kind": "serial"})
     source.set_running(False)

@@ -185,6 +185,7 @@ NESTED_COLUMNS: Final = {
     "lost_devices": ("name", "rack", "node", "loss"),
     "rack_list": ("name", "room", "row", "units", "free_units", "devices", "nodes"),
     "outcomes": ("vm", "node", "outcome", "detail"),
+    "trial_interfaces": ("number", "mac", "result", "expected", "answered", "has_ssh"),
     "operations": ("kind", "state", "step", "created_at", "finished_at", "problem", "id"),
 }
 

@@ -23,6 +23,14 @@ _REFERENCES: Final = {
     ".ovf": re.compile(r"""<(?:\w+:)?File\s[^>]*?\bhref\s*=\s*(["'])(.+?)\1"""),
     ".vmdk": re.compile(r'^(?:RW|RDONLY)\s+\d+\s+\w+\s+(")(.+?)"', re.MULTILINE),
 }
+_INTERFACE_RESULTS: Final = {
+    "answered": "the guest has answered on {answered}.",
+    "other-address": "the guest uses {answered}, which the interface does not have.",
+    "dhcp": "the guest has asked for an address by DHCP.",
+    "silent": "the guest has shown no address. Check its network settings, or try a longer --duration.",
+    "disconnected": "it is disconnected, and was not tested.",
+    "untested": "the node could not test it; see the log of the node.",
+}
 NEEDS_CREDENTIALS: Final = "import-credentials-needed"
 
 
@@ -86,10 +94,23 @@ def _try(invocation: Invocation, client: Client, console: Console) -> int:
         )
     shown = {"name": found["name"], "result": trial["result"]}
     remote.print_answer(shown if invocation.is_table else found, invocation, None, console)
+    if invocation.is_table:
+        console.print_paragraphs([describe_interface(each) for each in found.get("trial_interfaces", ())])
     if invocation.is_table and look:
         said = "No guest agent has answered. " if trial["result"] == "unconfirmed" else ""
         console.print_paragraphs([f"{said}Look at its screen: {look}"])
     return 0
+
+
+def describe_interface(tried: dict[str, Any]) -> str:
+    """Say what a trial boot has shown about an interface."""
+    missing = ", ".join(each for each in tried["expected"] if each not in tried["answered"])
+    text = _INTERFACE_RESULTS[tried["result"]].format(answered=", ".join(tried["answered"]))
+    if tried["answered"]:
+        text += " Its SSH port is open." if tried["has_ssh"] else " Its SSH port is not open."
+    if missing and tried["result"] not in ("disconnected", "untested"):
+        text += f" No answer came from {missing}."
+    return f"Interface {tried['number']}: {text}"
 
 
 def full_name(found: dict[str, Any]) -> str:

@@ -78,12 +78,23 @@ function pauseText(entries) {
   return entries.some((entry) => entry.installs_drivers) ? `${text} ${t("import.pause.drivers")}` : text;
 }
 
-function trialNote({ id, name, trial }) {
-  const shape = { running: "work", passed: "ok", unconfirmed: "attn", failed: "fault" }[trial?.result];
+function triedInterface({ number, result, expected, answered, has_ssh }) {
+  const missing = ["disconnected", "untested"].includes(result) ? [] : expected.filter((each) => !answered.includes(each));
+  const sentences = [
+    t(`import.tried.${result}`, { number, addresses: answered.join(", ") }),
+    answered.length && t(has_ssh ? "import.tried.ssh" : "import.tried.no-ssh"),
+    missing.length && t("import.tried.missing", { addresses: missing.join(", ") }),
+  ];
+  return h("p", {}, sentences.filter(Boolean).join(" "));
+}
+
+function trialNote({ id, name, trial, trial_interfaces: tried = [] }) {
+  const isReached = tried.every(({ result }) => ["answered", "dhcp", "disconnected"].includes(result));
+  const shape = { running: "work", passed: isReached ? "ok" : "attn", unconfirmed: "attn", failed: "fault" }[trial?.result];
   if (!shape) return null;
   const show = () => showScreen(t("import.trial.screen", { name }), `/v1/imports/${id}/screenshot`);
   const button = trial.has_screenshot && isAllowed("vm.console") && smallButton(t("hung.screen"), show);
-  return statusNote(shape, t(`import.trial.${trial.result}`), trial.problem ? errorText(trial.problem) : "", button);
+  return statusNote(shape, t(`import.trial.${trial.result}`), trial.problem ? errorText(trial.problem) : "", ...tried.map(triedInterface), button);
 }
 
 /** The line for all imports in progress from one host. */

@@ -2,6 +2,7 @@
 
 from typing import Annotated, NoReturn
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from girginosvm.core.action import Command, action
@@ -96,7 +97,7 @@ class ResumeImport(NextPass, frozen=True, kw_only=True):
     "POST /v1/imports/{name}/trial",
     cli="vm import try",
     permission="import.create",
-    summary="Boot the copy of a waiting import, without network",
+    summary="Boot the copy of a waiting import, in no real network",
     audit="try import {name}",
     response=dict[str, str],
     status=202,
@@ -104,9 +105,9 @@ class ResumeImport(NextPass, frozen=True, kw_only=True):
     examples=("girginosvm vm import try web01 --duration 300",),
 )
 class TryImport(Command, frozen=True, kw_only=True):
-    """The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is
-    saved for `vm import show --screenshot`. The next pass of the import undoes everything that the trial boot has
-    written."""
+    """The source keeps running. The copy runs until its guest agent answers or the time is over. The result says
+    for each interface whether the guest has answered on its address, and the screen is saved for `vm import show
+    --screenshot`. The next pass of the import undoes everything that the trial boot has written."""
 
     name: ImportRef
     duration_s: Annotated[
@@ -130,7 +131,7 @@ class TryImport(Command, frozen=True, kw_only=True):
             raise Conflict("import-source-running", detail, hint=hint)
         rows.update_vm(tx, vm.id, stop_mode="", stop_by_ms=0)  # an earlier `vm stop` would end the guest
         trial = Trial(result="running", duration_s=self.duration_s)
-        tasks.update_task(tx, vm.id, replace(task, request=task.request + 1, trial=trial))
+        tasks.update_task(tx, vm.id, replace(task, request=task.request + 1, trial=trial, tried=UNSET))
         tx.event("vm.import-trial-asked", "vm", vm.id, event_text("vm.import-trial-asked", name=vm.name))
         return {"vm": vm.id}
 

@@ -21,7 +21,6 @@ from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
-from girginosvm.features.backup.restore_test.handlers import wait_for_agent
 from girginosvm.features.transfer.vm_import import downloads, local_files, trial_boot
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.reports import ReportImport
@@ -76,7 +75,7 @@ class _Import:
         while not (task := await self._load()).is_copied or task.installs_drivers:
             with contextlib.suppress(_Overtaken):
                 if trial := task.running_trial:
-                    await self._report(replace(self._new_report(task), trial=await self._try_copy(task, trial)))
+                    await self._report(await self._try_copy(task, trial))
                 elif task.state in ("waiting", "paused"):
                     await self._wait_for_user(task)
                 else:
@@ -150,19 +149,21 @@ class _Import:
     def _new_report(self, task: ImportTask) -> ReportImport:
         return ReportImport(vm=self._work.vm.id, node=self._node.node, task=self._work.index, request=task.request)
 
-    async def _try_copy(self, task: ImportTask, trial: Trial) -> Trial:
+    async def _try_copy(self, task: ImportTask, trial: Trial) -> ReportImport:
         """A guest that is left by an interruption is ended before the next pass or trial."""
         await self._work.show(message("step.import-trial"))
+        report = self._new_report(task)
         try:
-            await trial_boot.start_trial(self._work)
+            test = await trial_boot.start_trial(self._work, {})
             async with self._until_request(task):
-                has_answered = await wait_for_agent(self._work, trial.duration_s)
+                has_answered = await trial_boot.watch_trial(self._work, test, trial.duration_s)
+            report = replace(report, tried=test.results)
             trial = replace(trial, result="passed" if has_answered else "unconfirmed")
         except Problem as problem:
             trial = replace(trial, result="failed", problem=_reported(problem))
         trial = replace(trial, has_screenshot=await trial_boot.save_screenshot(self._work))
         await self._keep_trying(partial(trial_boot.end_trial, self._work))
-        return trial
+        return replace(report, trial=trial)
 
     async def _attempt(self, task: ImportTask) -> None:
         step = self._install_drivers if task.is_copied else self._copy_remote if task.origin.url else self._copy_file

@@ -92,6 +92,7 @@ def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmI
         pause_basis=basis if pause_ms else "",
         installs_drivers=task.installs_drivers,
         trial=task.last_trial,
+        trial_interfaces=list(task.tried or ()),
     )
 
 

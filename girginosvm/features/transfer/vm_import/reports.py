@@ -23,7 +23,7 @@ from girginosvm.features.transfer.vm_import.fields import Bandwidth, Firewall, I
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
-from girginosvm.features.transfer.vm_import.responses import Trial
+from girginosvm.features.transfer.vm_import.responses import Trial, TriedInterface
 from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, Wave, get_task
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options, store_options
@@ -128,7 +128,7 @@ class ContinueImport(Command, frozen=True, kw_only=True):
     summary="Report a step of an import",
     audit="report the import of VM {vm}",
     response=dict[str, str],
-    levels=(3, 4),
+    levels=(3, 4, 5),
 )
 class ReportImport(Command, frozen=True, kw_only=True):
     """Without complete disks or drivers the import stops, unless a user has asked for another pass meanwhile."""
@@ -144,6 +144,7 @@ class ReportImport(Command, frozen=True, kw_only=True):
     took_ms: Annotated[int, field("How long the pass has read the disks.", ge=0, since=2)] = 0
     trial: Annotated[Trial | None, field("How a trial boot has ended.", since=2)] = None
     lost_ticket: Annotated[str, field("Credentials that a waiting import has lost.", max_length=32, since=2)] = ""
+    tried: Annotated[tuple[TriedInterface, ...], field("The interfaces in that trial boot.", since=3)] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         task = tasks.get_running_task(tx, self.vm, self.node, self.task)
@@ -174,7 +175,7 @@ class ReportImport(Command, frozen=True, kw_only=True):
         why = {"why": as_value(trial.problem.detail, trial.problem.detail_said)} if trial.problem else {}
         text = event_text(f"vm.import-tried.{trial.result}", name=get_vm(tx, self.vm).name, **why)
         tx.event("vm.import-tried", "vm", self.vm, text)
-        return replace(task, trial=trial)
+        return replace(task, trial=trial, tried=self.tried or UNSET)
 
     def _stop(self, tx: Tx, task: ImportTask) -> ImportTask:
         still_runs = self.problem is not None and self.problem.code == "import-source-running"

@@ -73,6 +73,7 @@ class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     pause_basis: PauseBasis
     installs_drivers: bool
     trial: Trial | None
+    trial_interfaces: list[TriedInterface]
 
 
 class VmImports(msgspec.Struct, frozen=True):

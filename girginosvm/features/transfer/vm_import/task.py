@@ -16,7 +16,7 @@ from girginosvm.core.errors import Conflict, ErrorInfo
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.service import node_name
-from girginosvm.features.transfer.vm_import.responses import ImportState, Trial
+from girginosvm.features.transfer.vm_import.responses import ImportState, Trial, TriedInterface
 from girginosvm.features.transfer.vm_import.start_order import join_start_order
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.records import Vm
@@ -94,6 +94,7 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
     wave: Wave | msgspec.UnsetType = msgspec.UNSET
     times: PassTimes | msgspec.UnsetType = msgspec.UNSET
     trial: Trial | msgspec.UnsetType = msgspec.UNSET
+    tried: tuple[TriedInterface, ...] | msgspec.UnsetType = msgspec.UNSET  # the interfaces in ``trial``
 
     @property
     def pass_times(self) -> PassTimes:

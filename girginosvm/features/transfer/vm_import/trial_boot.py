@@ -6,15 +6,17 @@ The trial guest writes to the copy itself. That needs no snapshot, since each pa
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from girginosvm.core.access import Actor
 from girginosvm.core.converter.file_jobs import DEFAULT_LOADER, FindLoader
 from girginosvm.core.converter.source import TargetDisk
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import HostError, NotFound
+from girginosvm.core.host.probe_types import IsolatedNic
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.restore_test.handlers import require_host_stays
+from girginosvm.features.backup.restore_test.handlers import require_host_stays, wait_for_agent
 from girginosvm.features.ha.guest_probe.handlers import fetch_screenshot, write_screenshot
 from girginosvm.features.ha.guest_probe.queries import Screenshot
 from girginosvm.features.shared.context import NodeContext
@@ -22,6 +24,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.transfer.vm_import.local_files import screenshot_path
 from girginosvm.features.transfer.vm_import.requests import ShowImportScreenshot
 from girginosvm.features.transfer.vm_import.task import get_task
+from girginosvm.features.transfer.vm_import.trial_network import NetworkTest, socket_path
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext
@@ -29,9 +32,9 @@ from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.tasks import TaskResult
 
 
-def _isolated(vm: DesiredVm) -> DesiredVm:
-    """The CD with the drivers for Windows may not have arrived yet."""
-    return replace(vm, nics=(), options=replace(vm.options, second_iso=""))
+def _isolated(vm: DesiredVm, nics: tuple[IsolatedNic, ...] = ()) -> DesiredVm:
+    """Return the VM in no network, and without the CD with the drivers for Windows, which may not have arrived yet."""
+    return replace(vm, nics=(), isolated_nics=nics, options=replace(vm.options, second_iso=""))
 
 
 async def add_boot_entry(work: TaskContext) -> TaskResult:
@@ -47,14 +50,38 @@ async def add_boot_entry(work: TaskContext) -> TaskResult:
     return {"loader": loader}
 
 
-async def start_trial(work: TaskContext) -> None:
-    """Start the copy without interfaces."""
+async def start_trial(work: TaskContext, found: Mapping[str, Sequence[str]]) -> NetworkTest:
+    """Start the copy with interfaces that are in no network. ``found`` is as for ``NetworkTest``."""
     screenshot_path(work.node, work.vm.id).unlink(missing_ok=True)
     await end_trial(work)
     await add_boot_entry(work)
     require_host_stays(work)
-    for step in (plans.EnsureSeed(), plans.Define("its copy is tried"), plans.Start("its copy is tried")):
-        await work.steps.run(_isolated(work.vm), step)
+    test = NetworkTest(work.node, work.vm, found)
+    await work.steps.run(work.vm, plans.EnsureSeed())
+    try:
+        await _boot(work, test.nics)
+    except HostError as error:
+        if error.code != "libvirt-refused" or not test.nics:
+            raise
+        # A security module of the host may deny QEMU the sockets. The interfaces then stay untested.
+        work.node.log.warning("import.trial-without-interfaces", vm=work.vm.name, detail=error.detail)
+        await _boot(work, ())
+    return test
+
+
+async def _boot(work: TaskContext, nics: tuple[IsolatedNic, ...]) -> None:
+    for step in (plans.Define("its copy is tried"), plans.Start("its copy is tried")):
+        await work.steps.run(_isolated(work.vm, nics), step)
+
+
+async def watch_trial(work: TaskContext, test: NetworkTest, duration_s: int) -> bool:
+    """Probe the interfaces of the trial guest, and return whether its guest agent has answered in time."""
+    clock = asyncio.get_running_loop().time
+    deadline_s = clock() + duration_s
+    async with test.probing():
+        if has_answered := await wait_for_agent(work, duration_s):
+            await test.wait_until_settled(deadline_s - clock())
+    return has_answered
 
 
 async def save_screenshot(work: TaskContext) -> bool:
@@ -70,6 +97,8 @@ async def end_trial(work: TaskContext) -> None:
     for step in (plans.PowerOff("its trial boot has ended"), plans.Undefine()):
         await work.steps.run(work.vm, step)
     await work.node.host.seeds.remove(str(work.node.seed_path(work.vm.id)))
+    for nic in work.vm.nics:  # QEMU leaves its sockets behind when it is killed
+        socket_path(work.node, work.vm.id, nic.number).unlink(missing_ok=True)
 
 
 async def show_screenshot(context: NodeContext, request: ShowImportScreenshot, actor: Actor) -> Screenshot:

@@ -64,6 +64,7 @@ class NetworkTest:
         self._node, self._vm = node, vm
         self._expected = [expected_addresses(nic, found.get(nic.mac, ())) for nic in vm.nics]
         self._answers: dict[str, NicAnswers] = {}
+        self._is_settled = asyncio.Event()
         self.nics = tuple(
             IsolatedNic(
                 mac=nic.mac,
@@ -95,14 +96,16 @@ class NetworkTest:
     async def wait_until_settled(self, timeout_s: float) -> None:
         """Give a guest that has booted some time for the answers that are missing."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(min(timeout_s, _AFTER_AGENT_S)):
-                while not all(each.has_ssh or each.result in ("dhcp", "disconnected") for each in self.results):
-                    await asyncio.sleep(_ROUND_S / 4)
+            await asyncio.wait_for(self._is_settled.wait(), min(timeout_s, _AFTER_AGENT_S))
 
     async def _probe(self) -> None:
         while True:
             with contextlib.suppress(HostError):
                 self._answers |= await self._node.host.guest_probes.probe_isolated(self._vm.id, self.nics)
+            if all(each.has_ssh or each.result in ("dhcp", "disconnected", "untested") for each in self.results):
+                self._is_settled.set()
+            else:
+                self._is_settled.clear()
             await asyncio.sleep(_ROUND_S)
 
 

@@ -364,7 +364,9 @@ def match_family(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[
 
     def family_of(released: str) -> Family:
         name, selector, _ = shown(released)
-        return Family(released, by_name[released], []) if selector else families(_near(commands, name.split()[0]))[name]
+        if selector:
+            return Family(released, by_name[released], [])
+        return listed.get(name) or families(_near(commands, name.split()[0]))[name]
 
     if list(words[:2]) == ["ha", "drill"] and any(word.partition("=")[0] in ("--node", "--domain") for word in words):
         return family_of("ha what-if"), 2

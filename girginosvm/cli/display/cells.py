@@ -17,7 +17,7 @@ KIND_TITLES: Final = {"vm.destroy": "vm.delete"}
 # Times whose 0 means never, and not at once. Their options call that `off`.
 OFF_AT_ZERO: Final = ("dead_after_ms", "replace_after_s")
 # A command that a text proposes: from a colon to the end of the clause.
-_COMMAND: Final = re.compile(r"(?<=: )girginosvm(?:-center)? (?:[^;.,]|[.,](?=\S))+")
+_COMMAND: Final = r"(?<=: )girginosvm(?:-center)? (?:[^;.,]|[.,](?=\S))+"
 _JOINER: Final = "\N{WORD JOINER}"  # no escaped text has it
 
 
@@ -176,7 +176,7 @@ def wrap_on_terminal(text: str, indent: int, terminal: bool) -> list[str]:
     import textwrap  # for terminals only
 
     width = max(shutil.get_terminal_size().columns - indent, 40)
-    joined = _COMMAND.sub(lambda match: match[0].replace(" ", _JOINER), text)
+    joined = re.sub(_COMMAND, lambda match: match[0].replace(" ", _JOINER), text)
     lines = textwrap.wrap(joined, width, break_long_words=False, break_on_hyphens=False)
     return [line.replace(_JOINER, " ") for line in lines] or [""]
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 FORMATS: Final = ("table", "json", "yaml", "csv")
 # Text that needs no quotes in YAML: it begins with a letter or /, and has no characters with a meaning.
-_YAML_PLAIN: Final = re.compile(r"[A-Za-z/][A-Za-z0-9_./@+-]*(?: [A-Za-z0-9_./@+-]+)*")
+_YAML_PLAIN: Final = r"[A-Za-z/][A-Za-z0-9_./@+-]*(?: [A-Za-z0-9_./@+-]+)*"
 _YAML_KEYWORDS: Final = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 _FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 _ERROR_INDENT: Final = 4
@@ -314,7 +314,7 @@ def _yaml_scalar(value: Any) -> str:
     if isinstance(value, (dict, list)):
         return "{}" if isinstance(value, dict) else "[]"
     text = str(value)
-    if _YAML_PLAIN.fullmatch(text) and text.lower() not in _YAML_KEYWORDS:
+    if re.fullmatch(_YAML_PLAIN, text) and text.lower() not in _YAML_KEYWORDS:
         return text
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return '"' + CONTROL_CHARACTER.sub(lambda match: f"\\u{ord(match[0]):04x}", escaped) + '"'

@@ -13,8 +13,8 @@ from girginosvm.cli.errors import CliError
 
 # Commands that delete or protect a backup are not here: they must name exactly one.
 COMMANDS: Final = tuple(f"vm backup {verb}" for verb in ("restore", "show", "files", "verify", "screenshot"))
-_ID: Final = re.compile(r"[0-9a-f-]{8,}", re.IGNORECASE)
-_START_OF_ID: Final = re.compile(r"[0-9a-f]{4,}", re.IGNORECASE)
+_ID: Final = r"(?i)[0-9a-f-]{8,}"
+_START_OF_ID: Final = r"(?i)[0-9a-f]{4,}"
 _MAX_LISTED: Final = 1000
 
 
@@ -24,7 +24,7 @@ def choose_newest(invocation: Invocation, client: Client, console: Console) -> N
     The choice is made once, so that the question and the request are about the same backup.
     """
     name = str(invocation.values.get("backup", "")).strip()
-    if not name or _ID.fullmatch(name) or len(invocation.for_each_name()) > 1:
+    if not name or re.fullmatch(_ID, name) or len(invocation.for_each_name()) > 1:
         return
     try:
         listed = client.get("/v1/vm-backups", {"vm": name, "limit": _MAX_LISTED}).value["items"]
@@ -33,7 +33,7 @@ def choose_newest(invocation: Invocation, client: Client, console: Console) -> N
             raise
         return  # the request itself then says what is wrong
     if not listed:
-        if not _START_OF_ID.fullmatch(name) and _is_vm(name, client):
+        if not re.fullmatch(_START_OF_ID, name) and _is_vm(name, client):
             hint = (
                 "a destination may have backups that the cluster does not know: girginosvm vm backup scan DESTINATION"
             )

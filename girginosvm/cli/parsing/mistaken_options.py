@@ -53,8 +53,8 @@ OWN_OPTIONS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "root": _add_and_set("backup destination", "path"),
 }
 _API_PORTS: Final = (1996, 1997)
-_KEY_TEXT: Final = re.compile(r"(ssh-|ecdsa-|sk-)\S+ |-----BEGIN |AGE-SECRET-KEY-|SHA256:|(AKIA|ASIA)[A-Z0-9]{16}$")
-_KEY_FILE: Final = re.compile(r"(.*/)?(id_\w+|authorized_keys|.*\.(pub|pem|key))")
+_KEY_TEXT: Final = r"(ssh-|ecdsa-|sk-)\S+ |-----BEGIN |AGE-SECRET-KEY-|SHA256:|(AKIA|ASIA)[A-Z0-9]{16}$"
+_KEY_FILE: Final = r"(.*/)?(id_\w+|authorized_keys|.*\.(pub|pem|key))"
 
 
 class MistakenOptions:
@@ -97,7 +97,7 @@ class MistakenOptions:
         flags = [field["flag"] for field in fields if "key" in field["flag"].split("-")]
         if not key or not flags or "key" in flags:
             return
-        if _KEY_TEXT.match(key) or (_KEY_FILE.fullmatch(key) and os.path.isfile(os.path.expanduser(key))):
+        if re.match(_KEY_TEXT, key) or (re.fullmatch(_KEY_FILE, key) and os.path.isfile(os.path.expanduser(key))):
             raise usage_error("--key is the idempotency key of the request", _question(flags))
 
     def _own(self, name: str) -> tuple[str, ...]:

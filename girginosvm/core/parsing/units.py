@@ -22,11 +22,11 @@ _FACTORS: Final = {"": 0, "b": 1} | {
     for ending in ("", "b", "i", "ib")
 }
 _MAX_CHARACTERS: Final = 64
-_SIZE: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?\s*([a-z]*)")
+_SIZE: Final = r"([0-9]+)(?:[.,]([0-9]+))?\s*([a-z]*)"
 # Ambiguous: 8,192 and 8.192 mean eight thousand in some countries and eight in others.
-_GROUPED: Final = re.compile(r"[0-9]{1,3}([., '_][0-9]{3})+\s*[a-z]*")
+_GROUPED: Final = r"[0-9]{1,3}([., '_][0-9]{3})+\s*[a-z]*"
 # As network speeds are written: 100Mbit, 100Mbps, 100Mb/s.
-_BITS: Final = re.compile(r"((?i:bits?)|[KMGTkmgt]bps|[KMGT]b)(/s)?$")
+_BITS: Final = r"((?i:bits?)|[KMGTkmgt]bps|[KMGT]b)(/s)?$"
 _SECONDS: Final = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 _DURATION_PART: Final = r"([0-9]{1,9}(?:[.,][0-9]{1,2})?) *(sec|min|[smhd]) *"
 
@@ -90,9 +90,9 @@ def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:
     """
     _check_length(text)
     folded = fold_case(text)
-    if _GROUPED.fullmatch(folded):
+    if re.fullmatch(_GROUPED, folded):
         raise ValueError(f"{text!r} is ambiguous; write the number without separators, such as 8192 or 8GiB")
-    match = _SIZE.fullmatch(folded)
+    match = re.fullmatch(_SIZE, folded)
     factor = _FACTORS.get(match[3]) if match else None
     if match is None or factor is None:
         raise ValueError(f"{text!r} is not a size; examples: 8192, 8GiB, 512M")
@@ -109,10 +109,10 @@ def parse_rate_mib_s(text: str) -> int:
     _check_length(text)
     with contextlib.suppress(ValueError):
         return parse_whole_number(text)
-    if _BITS.search(text.strip()):
+    if re.search(_BITS, text.strip()):
         raise ValueError(f"{text!r} is in bits; write bytes per second, such as 100MiB/s (about 840 Mbit/s)")
     size = re.sub(r"\s*/\s*s$", "", fold_case(text))
-    match = _SIZE.fullmatch(size)
+    match = re.fullmatch(_SIZE, size)
     if match is None or match[3] not in _FACTORS:
         raise ValueError(f"{text!r} is not a rate; examples: 100, 100MiB/s, 1G")
     return parse_size(size, MIB)
@@ -123,7 +123,7 @@ def parse_whole_number(text: str) -> int:
     _check_length(text)
     stripped = text.strip()
     if not re.fullmatch(r"[+-]?[0-9]+(_[0-9]+)*", stripped):
-        if _GROUPED.fullmatch(stripped):
+        if re.fullmatch(_GROUPED, stripped):
             raise ValueError(f"{text!r} is ambiguous; write the number without separators")
         raise ValueError(f"{text!r} is not a whole number")
     return int(stripped)

@@ -5,10 +5,11 @@ import { loadErrorTexts, loadTexts, t, translateMessage } from "./i18n.js";
 
 await Promise.all([loadTexts("vm_defaults"), loadErrorTexts()]); // the sentence consists of phrases
 
-/** The sentence of a `summary` of the API. It is a warning if the VM accepts no connection. */
-export function summaryLine(summary) {
+/** The sentence of a `summary` of the API. It is a warning if the VM accepts no connection. `hasPresetField`: its form has one. */
+export function summaryLine(summary, { hasPresetField = false } = {}) {
   if (!summary) return "";
   const sentence = translateMessage(summary.said) ?? summary.says;
-  const content = summary.accepts_connections ? h("p", { class: "strong" }, sentence) : statusNote("attn", sentence, t("vm-summary.closed"));
+  const advice = hasPresetField ? t("vm-summary.closed") : t("vm-summary.closed.later");
+  const content = summary.accepts_connections ? h("p", { class: "strong" }, sentence) : statusNote("attn", sentence, advice);
   return h("div", { class: "vm-sentence" }, content);
 }

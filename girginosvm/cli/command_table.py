@@ -1021,6 +1021,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'projects', 'help': 'Back up the VMs of these projects.', 'flag': 'project', 'type': 'list', 'item': 'str', 'optional': True},
             {'name': 'tags', 'help': 'Back up the VMs that have one of these tags.', 'flag': 'tag', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'vms', 'help': 'Back up these VMs.', 'flag': 'vm', 'type': 'list', 'item': 'str', 'optional': True, 'ref': 'vm'},
+            {'name': 'add_vms', 'help': 'Also back up these VMs; the other VMs stay.', 'flag': 'add-vm', 'type': 'list', 'item': 'str', 'ref': 'vm'},
             {'name': 'plans', 'help': 'Also back up the VMs of these plans; "": no plans.', 'flag': 'plan', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'match', 'help': 'Whether a VM must meet all of the options that select VMs, or any of them. Default: any.', 'flag': 'match', 'type': 'str', 'choices': ['all', 'any'], 'optional': True},
             {'name': 'center', 'help': 'Back up the center.', 'flag': 'center', 'type': 'bool', 'optional': True},
@@ -8087,6 +8088,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'fields': [
             {'name': 'image', 'help': 'Image to create the VM from.', 'flag': 'image', 'type': 'str', 'ref': 'image', 'required': True},
+            {'name': 'name', 'help': 'Name of the VM. If it is given, a taken name or an exceeded quota is an error.', 'flag': 'name', 'type': 'str', 'default': ''},
+            {'name': 'vcpu', 'help': 'Number of virtual CPUs.', 'flag': 'vcpu', 'type': 'int', 'default': 1},
             {'name': 'plan', 'help': 'Plan that sets the size.', 'flag': 'plan', 'type': 'str', 'ref': 'plan', 'default': ''},
             {'name': 'memory_mb', 'help': 'Memory size.', 'flag': 'memory', 'type': 'int', 'unit': 'MiB', 'default': 1024},
             {'name': 'disk_gb', 'help': 'Size of the first disk; 0: the smallest that the image allows.', 'flag': 'disk', 'type': 'int', 'unit': 'GiB', 'default': 0},
@@ -8209,7 +8212,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm vm set web01 --vcpu 4 --memory 8GiB',
             'girginosvm vm set web01 --disk-iops 2000 --network-mbit-s 100',
             'girginosvm vm set web01 --iso systemrescue --boot iso',
-            'girginosvm vm set web01 --after db01',
+            'girginosvm vm set web01 --start-after db01',
             'girginosvm vm set web01 --cpu-model default --machine-type latest',
         ],
         'fields': [
@@ -8239,7 +8242,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'disk_bus', 'help': 'Disk bus. The guest must have its driver to boot.', 'flag': 'disk-bus', 'type': 'str', 'choices': ['sata', 'virtio'], 'optional': True},
             {'name': 'nic_model', 'help': 'Interface model; e1000e needs no virtio driver.', 'flag': 'nic-model', 'type': 'str', 'choices': ['e1000e', 'virtio'], 'optional': True},
             {'name': 'second_iso', 'help': 'ISO image in its second drive; "": none.', 'flag': 'second-iso', 'type': 'str', 'optional': True, 'ref': 'image'},
-            {'name': 'start_after', 'help': 'VMs that must start before this VM; replaces the current list; "": none. This VM waits until their guest agents answer, for 5 minutes at most; `vm set --start-after` changes that.', 'flag': 'after', 'type': 'list', 'item': 'str', 'optional': True, 'ref': 'vm', 'separated': True},
+            {'name': 'start_after', 'help': 'VMs that must start before this VM; replaces the current list; "": none. This VM waits until their guest agents answer, for 5 minutes at most; `vm set --add-start-after` changes that.', 'flag': 'start-after', 'type': 'list', 'item': 'str', 'optional': True, 'former_flag': 'after', 'ref': 'vm', 'separated': True},
             {'name': 'boot_disks', 'help': 'Numbers of the disks that the firmware tries, in order, such as 1,0; "": only disk 0.', 'flag': 'boot-disks', 'type': 'str', 'optional': True},
             {'name': 'disk_serials', 'help': 'NUMBER=SERIAL: serial numbers of disks, instead of the present ones; "": generated ones.', 'flag': 'disk-serial', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'smbios_uuid', 'help': 'UUID that the guest sees; "": the ID of the VM.', 'flag': 'smbios-uuid', 'type': 'str', 'optional': True},
@@ -8426,9 +8429,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'The VM waits until the other VM is ready: after the boot of a host, when several VMs are started together, and when VMs are restored or recovered. Shutdowns happen in the reverse order. A failover does not wait, and neither does `vm start` for one VM. Settings that you leave out do not change.',
         'positionals': ['vm', 'after'],
         'examples': [
-            'girginosvm vm set web01 --start-after db01',
-            'girginosvm vm set web01 --start-after db01 --ready tcp:5432 --max-wait 600',
-            'girginosvm vm set web01 --start-after router --ready running --delay 30',
+            'girginosvm vm set web01 --add-start-after db01',
+            'girginosvm vm set web01 --add-start-after db01 --ready tcp:5432 --max-wait 600',
+            'girginosvm vm set web01 --add-start-after router --ready running --delay 30',
         ],
         'fields': [
             {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},

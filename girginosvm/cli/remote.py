@@ -9,7 +9,6 @@ from girginosvm.cli.client import Client, Response, new_idempotency_key, with_qu
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
-from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, usage_error
 from girginosvm.cli.parsing import backup_names
 from girginosvm.cli.running.steps import find_step
@@ -103,6 +102,8 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
         hibernation.discard_if_confirmed(invocation, error, client, console)
         response, ended = send(invocation, client, can_server_wait=can_server_wait)
     value = response.value
+    if follow_up := find_step(command["name"], "follow_up"):
+        value = follow_up(invocation, client, console, value)
     operation = str(value.get("operation") or "") if isinstance(value, dict) else ""
     is_begun = response.status == 202 or command["name"].startswith("storage pool ")  # not each new pool has one
     if operation and is_begun and not options._no_wait:
@@ -174,6 +175,8 @@ def send(invocation: Invocation, client: Client, *, can_server_wait: bool) -> tu
 def _wait_for_operation(
     client: Client, operation: str, ended: dict[str, Any] | None, timeout_s: float | None, console: Console
 ) -> dict[str, Any]:
+    from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_operation  # for changes only
+
     progress = ProgressPrinter(console.stderr, console.stderr_is_tty)
     if ended is not None:
         progress.update(ended)
@@ -187,6 +190,8 @@ def _wait_for_operation(
 
 def _wait_for_membership(client: Client, invocation: Invocation, answer: Any, console: Console) -> int:
     """Wait until a membership change is complete. Returns exit code 11 if it still runs after the timeout."""
+    from girginosvm.cli.display.progress import ProgressPrinter, wait_for_membership  # for changes only
+
     progress = ProgressPrinter(console.stderr, console.stderr_is_tty)
     hint = f"the change continues: {console.prog} status"
     try:

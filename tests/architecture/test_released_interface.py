@@ -7,7 +7,6 @@ with the requests that they sent.
 
 import json
 import lzma
-import re
 import shlex
 
 import pytest
@@ -19,7 +18,19 @@ from tests.support.released_files import GOLDEN
 
 RECORDED = sorted(path.name.removesuffix(".json.xz") for path in (GOLDEN / "interface").iterdir())
 # A request without a pool or a network gets the cluster's default, and an upgrade stores "default" as that.
-_FORMER_DEFAULT = re.compile(r'\.(pool|network):default="default" is gone$')
+_FORMER_DEFAULTS = {
+    f'api route {route}: {field}:default="default" is gone'
+    for route, field in (
+        ("GET /v1/placement", "query.pool"),
+        ("POST /v1/import-hosts/scan", "body.pool"),
+        ("POST /v1/import-hosts/start", "body.pool"),
+        ("POST /v1/import-previews", "body.pool"),
+        ("POST /v1/imports", "body.pool"),
+        ("POST /v1/vms", "body.network"),
+        ("POST /v1/vms", "body.pool"),
+        ("POST /v1/vms/{vm}/convert", "body.pool"),
+    )
+}
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +49,7 @@ def broken_promises(old: Interface, new: Interface) -> list[str]:
     for subject in old.keys() & new.keys():
         broken += [f"{subject}: {part} is gone" for part in old[subject] - new[subject] if not is_demand(part)]
         broken += [f"{subject}: {part} is new" for part in new[subject] - old[subject] if is_demand(part)]
-    return sorted(line for line in broken if not _FORMER_DEFAULT.search(line))
+    return sorted(set(broken) - _FORMER_DEFAULTS)
 
 
 def is_demand(part: str) -> bool:

@@ -8,14 +8,16 @@ import subprocess
 import sys
 from pathlib import Path
 
+from girginosvm.cli.errors import EXIT_CODES
+from tests.integration.test_vm_backups import BackupNode
 from tests.support.node_processes import REPO, Node, create_qcow2
 
 
-def say(node: Node, line: str) -> str:
-    """Run a command that has to succeed, and return its output, followed by its messages."""
+def say(node: Node, line: str, exit_code: int = 0) -> str:
+    """Run a command that has to end with this exit code, and return its output, followed by its messages."""
     command = [sys.executable, "-m", "girginosvm", *shlex.split(line), "--root", str(node.root)]
     done = subprocess.run(command, cwd=REPO, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == exit_code, done.stderr
     return done.stdout if line.endswith("json") else done.stdout + done.stderr
 
 
@@ -45,3 +47,20 @@ def test_new_and_imported_vms_follow_the_defaults_and_say_so(tmp_path: Path) -> 
         assert "not protected, not backed up, all ports" in say(
             node, f"{importing} --name o --firewall open --no-protect"
         )
+
+
+def test_one_option_gets_a_new_vm_backed_up(tmp_path: Path) -> None:
+    with BackupNode(tmp_path / "node", tmp_path / "share") as node:
+        node.set_up()
+        for name, selection in (("named", {"projects": ["other"]}), ("tagged", {"tags": ["keep"]})):
+            node.call_ok("POST", "/v1/backup-policies", {"name": name, "destination": "nas", **selection})
+        options = f"--image {node.call('GET', '/v1/images')['items'][0]['name']} --memory 64"
+        for policy in ("named", "tagged"):
+            creation = f"vm create {policy} {options} --backup-policy {policy}"
+            preview = json.loads(say(node, f"{creation} --dry-run -f json"))
+            assert (preview["backup_policies"], preview["backup_schedule"]) == ([policy], "nightly")
+            assert json.loads(say(node, f"{creation} --no-wait -f json"))["summary"] == preview
+        assert node.call("GET", "/v1/backup-policies/named")["projects"] == ["other"]
+        assert "named, tagged" in say(node, f"vm create web {options} --backup-policy nightly", EXIT_CODES["Missing"])
+        assert "name-taken" in say(node, f"vm create named {options} --dry-run", EXIT_CODES["Conflict"])
+        assert not node.call("GET", "/v1/vms?filter=name=web")["items"]

@@ -24,6 +24,7 @@ export default {
   "hint.default-network": "Teams and tenants get it only if it is offered to them.",
   "hint.default-firewall": "Without a default, a VM gets the preset of its network.",
   "hint.default-protection": "A protected VM restarts on another node if its host fails.",
+  "vm-summary.closed.later": "To allow SSH or other connections, change the rules on the VM's Firewall tab afterwards.",
   "vm-summary.closed.short": "It will accept no incoming connection.",
   "vm-summary.closed": "To allow SSH or other connections, choose another firewall preset. You can also do that later, on the VM's Firewall tab.",
 };

@@ -76,6 +76,8 @@ export default {
   "not protected": "korumasız",
   "protected as soon as it has a standby node": "standby düğümü olur olmaz korumalı",
   "protected as soon as automatic failover is on": "otomatik yük devretme açılınca korunur",
+  "open only as far as enforced security groups allow": "yalnızca zorunlu güvenlik gruplarının izin verdiği kadar açık",
+  "a backup policy can name at most {count} VMs; select them by a tag": "bir yedekleme politikasında en fazla {count} sanal makine adıyla seçilebilir; bunları etiketle seçin",
   "not backed up": "yedeklenmiyor",
   "backed up hourly": "her saat yedeklenir",
   "backed up nightly": "her gece yedeklenir",

@@ -24,6 +24,7 @@ export default {
   "hint.default-network": "Ekipler ve kiracılar bu ağı yalnızca kendilerine sunulmuşsa alır.",
   "hint.default-firewall": "Varsayılan yoksa sanal makine, ağının ön ayarını alır.",
   "hint.default-protection": "Korunan bir sanal makine, sunucusu arızalanırsa başka bir düğümde yeniden başlar.",
+  "vm-summary.closed.later": "SSH ya da başka bağlantılara izin vermek için daha sonra sanal makinenin Güvenlik duvarı sekmesinden kuralları değiştirin.",
   "vm-summary.closed.short": "Gelen bağlantı kabul etmeyecek.",
   "vm-summary.closed": "SSH ya da başka bağlantılara izin vermek için başka bir güvenlik duvarı ön ayarı seçin. Bunu daha sonra sanal makinenin Güvenlik duvarı sekmesinden de yapabilirsiniz.",
 };

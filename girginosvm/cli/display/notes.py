@@ -34,7 +34,8 @@ _QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", G
 def without_needless_fields(command: str, result: Any) -> Any:
     """Return a result without the fields that a table leaves out: warnings, and an order's `repeat` if it is false."""
     if command in _WITH_SUMMARY and isinstance(result, dict):  # a note has its sentence
-        result = {name: item for name, item in result.items() if name not in ("summary", "backup_choices")}
+        left_out = ("summary", "backup_choices", "backed_up_summaries")
+        result = {name: item for name, item in result.items() if name not in left_out}
     if command == "access grant" and isinstance(result, dict):  # a note has them
         return {name: item for name, item in result.items() if name not in ("reach", "reaches")}
     if not isinstance(result, dict) or command not in (*_WITH_WARNINGS, "vm order rm"):

@@ -21,6 +21,8 @@ _COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     "vm stop": ("vm shutdown",),
     "vm reboot": ("vm restart",),
     "vm migrate": ("vm move",),
+    "vm unsuspend": ("vm billing unsuspend", "vm billing resume"),
+    "arpguard unpin": ("net gateway unpin",),
     "node network": ("node interfaces", "node interface list"),
     "node maintenance on": ("node evacuate",),
     "alert silence": ("alert silence create",),

@@ -202,6 +202,9 @@ def _add_local_options(option_group: argparse._ArgumentGroup, command: CliComman
     if command["name"] in ("vm create", "vm clone"):
         dry_run_help = "show what the VM would get, without creating it"
         option_group.add_argument("--dry-run", dest="_dry_run", action="store_true", help=dry_run_help)
+    if command["name"] == "vm create":
+        policy_help = "back the VM up with this existing policy"
+        option_group.add_argument("--backup-policy", dest="_backup_policy", metavar="POLICY", help=policy_help)
     if command["name"] == "storage pool add":
         default_help = "make it the cluster's default pool for new VMs"
         option_group.add_argument("--default", dest="_default", action="store_true", help=default_help)

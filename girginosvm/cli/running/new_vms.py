@@ -12,8 +12,8 @@ from girginosvm.cli.errors import CliError, error_from_response
 
 Answer = dict[str, Any]
 # The options of `vm create` that the preview of the placement takes.
-_PREVIEWED: Final = """image plan memory_mb disk_gb pool firmware secure_boot tpm cpu_model network firewall protect
-project node location tags anti_affinity anti_affinity_soft""".split()  # noqa: SIM905
+_PREVIEWED: Final = """image plan vcpu memory_mb disk_gb pool firmware secure_boot tpm cpu_model network firewall
+protect project node location tags anti_affinity anti_affinity_soft""".split()  # noqa: SIM905
 
 
 def summary_notes(summary: Answer | None, vm: str = "") -> list[str]:
@@ -54,12 +54,57 @@ def preview_sentence(invocation: Invocation, preview: Answer) -> str:
     return str(preview["summary"]["says"]) if invocation.is_table and preview.get("summary") else ""
 
 
-def preview_creation(invocation: Invocation, client: Client, console: Console) -> int | None:
-    """Carry out `vm create --dry-run`. Raises CliError if no node can take the VM, or if it has no network."""
+def prepare_creation(invocation: Invocation, client: Client, console: Console) -> int | None:
+    """Check `--backup-policy` before the VM is created, and carry out `vm create --dry-run`."""
+    policy = invocation.options._backup_policy
+    choice = _choose_backups(invocation, client, policy) if policy else None
+    if choice and choice["tag"]:
+        invocation.values["tags"] = [*invocation.values.get("tags", ()), choice["tag"]]
+    invocation.options._joins_policy = joins = bool(choice and not choice["tag"])
+    if joins:  # a user who may not change the policy is refused now, and not after the creation
+        client.send("POST", "/v1/backup-policy-previews", {"name": policy}, "")
     if not invocation.options._dry_run:
         return None
-    query = {name: value for name, value in invocation.parameters.items() if name in _PREVIEWED}
-    preview = client.get("/v1/placement", query | {"tags": ",".join(query.get("tags", ())) or None}).value
+    preview = _preview(invocation, client, name=invocation.values["name"])
+    if choice and joins:
+        summary = preview["backed_up_summaries"].get(choice["schedule"], preview["summary"])
+        preview["summary"] = summary | {"backup_policies": [*summary["backup_policies"], policy]}
+    return _show_creation(preview, invocation, console)
+
+
+def add_to_policy(invocation: Invocation, client: Client, console: Console, answer: Answer) -> Answer:
+    """Add the new VM to the policy of `--backup-policy`, unless that selects the VM already."""
+    if not invocation.options._joins_policy:
+        return answer
+    policy, vm = invocation.options._backup_policy, answer["vm"]
+    try:
+        client.send("POST", "/v1/backup-policies", {"name": policy, "add_vms": [vm]}, new_idempotency_key())
+    except CliError as error:
+        error.detail = f"the VM was created, but could not be added to backup policy {policy}: {error.detail}"
+        raise
+    return answer | {"summary": client.get(f"/v1/vms/{vm}/summary").value} if "summary" in answer else answer
+
+
+def _preview(invocation: Invocation, client: Client, *, name: str | None = None) -> Answer:
+    query = {field: value for field, value in invocation.parameters.items() if field in _PREVIEWED}
+    query |= {"name": name, "tags": ",".join(query.get("tags", ())) or None}
+    return dict(client.get("/v1/placement", query).value)
+
+
+def _choose_backups(invocation: Invocation, client: Client, policy: str) -> Answer | None:
+    """Return how a policy can select the new VM, or None if it does so anyway. Raises CliError if it cannot."""
+    preview = _preview(invocation, client)
+    selecting, choices = preview["summary"]["backup_policies"], {c["policy"]: c for c in preview["backup_choices"]}
+    if policy in selecting or policy in choices:
+        return choices.get(policy)
+    names = ", ".join(sorted([*selecting, *choices]))
+    hint = f"name one of these: {names}" if names else "to create one: girginosvm backup policy set --help"
+    problem = {"code": "backup-policy-missing", "detail": f"there is no enabled backup policy {policy}", "hint": hint}
+    raise error_from_response(404, problem)
+
+
+def _show_creation(preview: Answer, invocation: Invocation, console: Console) -> int:
+    """Print the result of a dry run. Raises CliError if no node can take the VM, or if it has no network."""
     if not preview["node"]:
         reasons = "; ".join(f"{reason['node']} {reason['text']}".strip() for reason in preview["reasons"])
         raise error_from_response(409, {"code": preview["code"], "detail": f"no node can take the VM: {reasons}"})

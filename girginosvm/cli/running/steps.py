@@ -19,11 +19,23 @@ from typing import Any, Final, Literal
 # describe    invocation, preview                   lines that are shown in place of the fields of a preview
 # warn        invocation, preview                   a text that is shown below a preview
 # question    invocation, previews                  a question that needs no preview
+# follow_up   invocation, client, console, answer   the answer, after further requests; the operation may still run
 # complete    invocation, client, console, answer   the answer with what the server has left out
 # show        invocation, client, console, answer   prints a table's answer in place of its fields
 # add_notes   invocation, client, console, answer   prints what belongs below the answer
 Step = Literal[
-    "prepare", "run", "preview", "include", "refuse", "describe", "warn", "question", "complete", "show", "add_notes"
+    "prepare",
+    "run",
+    "preview",
+    "include",
+    "refuse",
+    "describe",
+    "warn",
+    "question",
+    "follow_up",
+    "complete",
+    "show",
+    "add_notes",
 ]
 Steps = dict[Step, str]
 
@@ -104,7 +116,8 @@ STEPS: Final[dict[str, Steps]] = {
     "vm convert": {"describe": "running.questions:describe_conversion", **_NEW_VM},
     "vm create": {
         "prepare": "running.changes:check_size_of_plan",
-        "run": "running.new_vms:preview_creation",
+        "run": "running.new_vms:prepare_creation",
+        "follow_up": "running.new_vms:add_to_policy",
         **_NEW_VM,
     },
     "vm delete": {

@@ -12,10 +12,15 @@ await loadTexts("vm");
 const PATH = "/v1/backup-policies";
 const policyDialogs = lazyModule("pages/backup/policies.js");
 
-/** Add a VM to those that a policy names. A request replaces the whole selection, so it repeats the rest. */
+/** Add a VM to those that a policy names. Below feature level 5, a request can only replace the whole selection. */
 export async function addToPolicy(name, vmId) {
-  const { projects, tags, vms, plans, match } = await get(`${PATH}/${encodeURIComponent(name)}`);
-  await send("POST", PATH, { name, projects, tags, vms: [...vms, vmId], ...(match === "all" && { plans, match }) });
+  try {
+    await send("POST", PATH, { name, add_vms: [vmId] });
+  } catch (problem) {
+    if (problem.code !== "level-low") throw problem;
+    const { all_vms: hasAll, projects, tags, vms } = await get(`${PATH}/${encodeURIComponent(name)}`);
+    if (!hasAll) await send("POST", PATH, { name, projects, tags, vms: [...vms, vmId] });
+  }
 }
 
 /** Create a policy that backs up all VMs and the center each night. No policy of the same name may be changed by that. */

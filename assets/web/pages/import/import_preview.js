@@ -52,7 +52,7 @@ export function previewParts(preview) {
       keptFact(preview.kept),
       fact(t("field.node"), preview.node),
     ),
-    summaryLine(preview.summary),
+    summaryLine(preview.summary, { hasPresetField: true }),
     refused && statusNote("fault", t("import.refused"), errorText(refused)),
     remarks.length > 0 && statusNote("attn", t("import.remarks"), "", remarkLines(remarks)),
     preview.is_running && statusNote("work", t("import.runs"), t("import.runs.say")),

@@ -43,7 +43,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     # The life of a VM
     **dict.fromkeys(("ShowVm", "StartVm", "ShowSshCommand", "ShowUserData"), Open()),
     "ListVms": Open("foreign tags projects plans nodes vms match"),
-    "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} tags firewall protect", reads_all=True),
+    "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} name vcpu tags firewall protect", reads_all=True),
     "ShowVmDefaults": Open("project plan network", reads_all=True),
     "ShowVmSummary": Open("clone pool", reads_all=True),
     "CreateVm": Open(f"{_SETTINGS} {_PLACE} firewall full_copy ssh_keys saved_keys password user_data start"),

@@ -11,7 +11,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import ResourceExhausted
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.access.customer.service import customer_of_project, get_customer
 from girginosvm.features.access.quota.records import (
     RESOURCES,
     Owner,
@@ -82,6 +82,15 @@ def change_use(tx: Tx, command: Command, changes: Mapping[tuple[Owner, Resource]
             used, limit = row["used"], row["maximum"]
             if added > 0 and limit is not None and used > limit and is_held_by_quotas(type(command)):
                 raise _exceeded(tx, owner, to_line(resource, used - added, limit), added)
+
+
+def require_room(db: Database, project: str, needs: Mapping[Resource, int]) -> None:
+    """Raise the ``quota-exceeded`` that adding these amounts to a project would cause. Nothing is changed."""
+    customer = customer_of_project(db, project)
+    for owner in (Owner(project=project), *([Owner(customer=customer.id)] if customer else [])):
+        for line in quota_of(db, owner):
+            if line.free is not None and needs.get(line.resource, 0) > line.free:
+                raise _exceeded(db, owner, line, needs[line.resource])
 
 
 def _in_order_of_checks(change: tuple[tuple[Owner, Resource], int]) -> tuple[Owner, int]:

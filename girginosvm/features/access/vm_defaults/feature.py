@@ -13,8 +13,7 @@ CREATE TABLE vm_default (
   scope TEXT NOT NULL, owner TEXT NOT NULL, pool TEXT NOT NULL, network TEXT NOT NULL, firewall TEXT NOT NULL,
   protection TEXT NOT NULL, PRIMARY KEY (scope, owner)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO vm_default VALUES ('cluster', '', ifnull((SELECT name FROM pool WHERE name = 'default'), ''),
-  ifnull((SELECT name FROM network WHERE name = 'default'), ''), '', '');
+INSERT INTO vm_default VALUES ('cluster', '', 'default', 'default', '', '');
 """
 
 MANIFEST: Final = Feature(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Literal
 
 import msgspec
 
@@ -50,13 +51,22 @@ def forget_project(tx: Tx, project: str) -> None:
 
 
 def forget_pool(tx: Tx, pool: str) -> None:
-    """Remove a pool from all defaults."""
-    tx.execute("UPDATE vm_default SET pool = '' WHERE pool = (SELECT name FROM pool WHERE id = ?)", (pool,))
+    """Remove a pool from the defaults."""
+    _forget(tx, "pool", pool)
 
 
 def forget_network(tx: Tx, network: str) -> None:
-    """Remove a network from all defaults."""
-    tx.execute("UPDATE vm_default SET network = '' WHERE network = (SELECT name FROM network WHERE id = ?)", (network,))
+    """Remove a network from the defaults."""
+    _forget(tx, "network", network)
+
+
+def _forget(tx: Tx, kind: Literal["pool", "network"], object_id: str) -> None:
+    """Clear the defaults that name an object. The cluster keeps the name "default": scripts create that one again."""
+    tx.execute(
+        f"UPDATE vm_default SET {kind} = '' WHERE {kind} = (SELECT name FROM {kind} WHERE id = ?) "
+        f"AND (scope, {kind}) <> ('cluster', 'default')",
+        (object_id,),
+    )
 
 
 @contextmanager

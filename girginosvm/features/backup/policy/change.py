@@ -37,6 +37,7 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 MAX_POLICIES: Final = 100
+_MAX_NAMED_VMS: Final = 500
 _MIN_WINDOW_S: Final = 60
 _MAX_WINDOW_S: Final = 7 * 86_400
 _MIN_TEST_INTERVAL_S: Final = 60
@@ -154,7 +155,7 @@ def _settings(db: Reader | Tx, request: PolicyFields, old: Policy | None) -> Set
 
 
 def _selection(db: Reader | Tx, request: PolicyFields, selection: Selection) -> Selection:
-    for vm in (get_vm(db, vm, allow_deleting=False) for vm in request.vms or ()):
+    for vm in (get_vm(db, vm, allow_deleting=False) for vm in (*(request.vms or ()), *request.add_vms)):
         if vm.adopted:
             raise Conflict(
                 "vm-adopted",
@@ -175,11 +176,21 @@ def _selection(db: Reader | Tx, request: PolicyFields, selection: Selection) -> 
         if request.all_vms and (projects or tags or vms):
             raise _invalid("/all_vms", phrase("--all cannot be combined with --project, --tag or --vm"))
         selection = Selection(all=bool(request.all_vms), projects=projects, tags=tags, vms=vms)
+    if request.add_vms and not selection.all:
+        selection = replace(selection, vms=_with_added_vms(selection.vms, request.add_vms))
     selection = replace(selection, center=center, plans=plans, match=UNSET)
     if selection == Selection():
         detail = phrase("choose what to back up: --all, --project, --tag, --vm, --plan or --center")
         raise _invalid("/all_vms", detail)
     return replace(selection, match=match)
+
+
+def _with_added_vms(named: tuple[str, ...], added: tuple[str, ...]) -> tuple[str, ...]:
+    vms = tuple(sorted({*named, *added}))
+    if len(vms) > _MAX_NAMED_VMS:
+        detail = phrase("a backup policy can name at most {count} VMs; select them by a tag", count=_MAX_NAMED_VMS)
+        raise _invalid("/add_vms", detail)
+    return vms
 
 
 @since(level=5, before=legacy.without_match)

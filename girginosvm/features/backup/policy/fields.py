@@ -36,6 +36,10 @@ class PolicyFields(Request, frozen=True, kw_only=True):
         Annotated[tuple[_Vm, ...], msgspec.Meta(max_length=500)] | None,
         field("Back up these VMs.", flag="vm", resource="vm"),
     ] = None
+    add_vms: Annotated[
+        tuple[_Vm, ...],
+        field("Also back up these VMs; the other VMs stay.", flag="add-vm", resource="vm", max_length=500, since=3),
+    ] = ()
     plans: Annotated[
         Annotated[tuple[Name, ...], msgspec.Meta(max_length=1000)] | None,
         field('Also back up the VMs of these plans; "": no plans.', flag="plan", separated=True, since=2),

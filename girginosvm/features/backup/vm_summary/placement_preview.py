@@ -10,20 +10,22 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.features.access.quota.service import require_room
 from girginosvm.features.backup.vm_summary import sentence
 from girginosvm.features.backup.vm_summary.backups import BackupChoice, BackupSubject, backup_choices
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import main_reason, summarize
 from girginosvm.features.network.firewall.rules import PRESETS
 from girginosvm.features.network.network.records import find_network
-from girginosvm.features.shared.vm_summary import VmSummary
+from girginosvm.features.shared.vm_summary import BackupSchedule, VmSummary
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.shared_pool.records import find_shared_pool
 from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.vm.commands import CreateVm
-from girginosvm.features.vm.vm.new_hardware import new_hardware, placement_request
+from girginosvm.features.vm.vm.new_hardware import DEFAULT_VCPUS, NewHardware, new_hardware, placement_request
 from girginosvm.features.vm.vm.responses import PlacementReason
+from girginosvm.features.vm.vm.rows import check_name_free
 from girginosvm.features.vm.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
 
@@ -31,7 +33,9 @@ from girginosvm.state.reader import Reader
 class PlacementPreview(msgspec.Struct, frozen=True, kw_only=True):
     """``node``: name of the node that the VM would be placed on. Empty if no node is suitable; ``code`` is then the
     error code that creating the VM would return. ``fit``: number of suitable nodes, of ``nodes`` in total. ``reasons``:
-    the result for each node. ``summary``: what the VM would get. ``backup_choices``: how it could be backed up."""
+    the result for each node. ``summary``: what the VM would get. ``backup_choices``: how it could be backed up.
+    ``backed_up_summaries``: if no policy selects the VM, its summary in a nightly policy and in each of those choices,
+    by schedule."""
 
     node: str
     code: str
@@ -40,6 +44,7 @@ class PlacementPreview(msgspec.Struct, frozen=True, kw_only=True):
     reasons: list[PlacementReason]
     summary: VmSummary
     backup_choices: list[BackupChoice]
+    backed_up_summaries: dict[str, VmSummary]
 
 
 @action(
@@ -55,6 +60,10 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     """Nothing is created or reserved. Use the same options as for `vm create`. The result can change until then."""
 
     image: Annotated[NameOrId, field("Image to create the VM from.", resource="image")]
+    name: Annotated[
+        str, field("Name of the VM. If it is given, a taken name or an exceeded quota is an error.", max_length=63)
+    ] = ""
+    vcpu: Annotated[int, field("Number of virtual CPUs.", ge=1, le=512)] = DEFAULT_VCPUS
     plan: Annotated[str, field("Plan that sets the size.", resource="plan", max_length=63)] = ""
     memory_mb: Annotated[int, field("Memory size.", ge=64, le=16 * 1024 * 1024, flag="memory", unit="MiB")] = 1024
     disk_gb: Annotated[
@@ -99,28 +108,41 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         image = images.get_ready_image(reader, self.image)
         pool = storage.pool_capacity(reader, self.pool)
         tags = tuple(self.tags.replace(",", " ").split())
-        create = CreateVm(name="", **msgspec.structs.asdict(self) | {"tags": tags})
-        request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
+        create = CreateVm(**msgspec.structs.asdict(self) | {"tags": tags})
+        hardware = new_hardware(reader, create, image)
+        if self.name:
+            self._check_name_and_quota(reader, hardware)
+        request = placement_request(reader, create, hardware, pool.name)
         members = group_members_by_node(reader, self.project, self.anti_affinity, with_copies=True)
         result = nodes.preview_placement(reader, request, pool.nodes, members)
         candidates = result.candidates
         node, fit = candidates[0].name if result.node else "", sum(not candidate.code for candidate in candidates)
         network, subject = find_network(reader, self.network), BackupSubject(self.project, tags, self.plan)
         preset = self.firewall if self.firewall != "auto" else network.firewall if network else "open"
+        is_protected = bool(self.protect) and _has_failover_at_once(reader, self.pool)
+        if is_protected:  # the standby node may be any other node, even if the VM's own one was chosen
+            anywhere = nodes.preview_placement(reader, msgspec.structs.replace(request, node=""), pool.nodes, members)
+            is_protected = any(not each.code and each.name != node for each in anywhere.candidates)
         summary = sentence.summarize(
             reader,
+            project=self.project,
             node=node,
             pools=[pool.name],
             networks=[network.name] if network else [],
             firewall=PRESETS[preset],
             protect=bool(self.protect),
-            is_protected=bool(self.protect) and fit > 1 and _has_failover_at_once(reader, self.pool),
+            is_protected=is_protected,
             backups=subject,
         )
+        choices = backup_choices(reader, subject)
+        schedules: list[BackupSchedule] = ["nightly", *(choice.schedule for choice in choices)]
         return PlacementPreview(
             node=node,
             summary=summary,
-            backup_choices=backup_choices(reader, subject),
+            backup_choices=choices,
+            backed_up_summaries={
+                each: sentence.with_schedule(summary, each) for each in schedules if not summary.backup_policies
+            },
             code="" if result.node else main_reason(candidates) if candidates else "no-node",
             fit=fit,
             nodes=len(candidates),
@@ -128,6 +150,14 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
                 PlacementReason(reason.name, reason.text, reason.message_code, reason.values)
                 for reason in summarize(candidates)
             ],
+        )
+
+    def _check_name_and_quota(self, reader: Reader, hardware: NewHardware) -> None:
+        check_name_free(reader, self.project, self.name)
+        require_room(
+            reader,
+            self.project,
+            {"vms": 1, "vcpu": hardware.vcpu, "memory": hardware.memory_bytes, "disk": hardware.disk_bytes},
         )
 
 

@@ -23,6 +23,8 @@ from girginosvm.state.reader import Reader
 def summary_of(reader: Reader, vm: str, *, as_clone: bool = False, node: str = "", pool: str = "") -> VmSummary:
     """Return the summary of a VM, or of a clone of it, perhaps on another node or in another pool. Raises NotFound."""
     row = get_vm(reader, vm)
+    if not as_clone and (target := reader.one("SELECT target, pool FROM clone_target WHERE vm = ?", (vm,))):
+        node, pool = target["target"], target["pool"]  # a clone is made beside its source, and then moves
     tags = msgspec.json.decode(reader.value("SELECT tags FROM vm WHERE id = ?", (vm,)), type=tuple[str, ...])
     subject = BackupSubject(row.project, tags, get_options(reader, vm).plan, "new" if as_clone else vm)
     pools = [pool or disk.pool for disk in disks_of(reader, vm)]
@@ -30,6 +32,7 @@ def summary_of(reader: Reader, vm: str, *, as_clone: bool = False, node: str = "
     has_standby = is_protected(reader, vm) and not as_clone
     return summarize(
         reader,
+        project=row.project,
         node=reader.value("SELECT name FROM node WHERE id = ?", (node or row.node,)) or "",
         pools=[get_pool(reader, each).name for each in pools if each],
         networks=[nic.network.name for nic in interfaces_of(reader, vm)],

@@ -8,16 +8,17 @@ from girginosvm.features.backup.vm_summary.sentence import summarize
 from girginosvm.features.network.firewall.rules import PRESETS
 from girginosvm.features.replication.protection import wishes
 from girginosvm.features.shared.vm_summary import VmSummary
-from girginosvm.state.records import Database
+from girginosvm.state.reader import Reader
 
 
-def summary_of_restore(db: Database, plan: NewVmPlan, node: str = "") -> VmSummary:
+def summary_of_restore(db: Reader, plan: NewVmPlan, node: str = "") -> VmSummary:
     """Return the summary of a planned restore. ``node`` is a name, or empty if the node is chosen later."""
     spec = plan.spec
     subject = BackupSubject(spec.project, spec.tags, spec.options.plan)
     guarded = plan.guarded_network
     return summarize(
         db,
+        project=spec.project,
         node=node,
         pools=(pool.name for pool in plan.pools.values()),
         networks=(network.name for network in plan.networks.values()),

@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+import msgspec
+
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies
+from girginosvm.features.network.firewall.effective_rules import EffectiveRules
 from girginosvm.features.network.firewall.rules import PRESETS, FirewallPolicy
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.shared.vm_summary import BackupSchedule, VmSummary
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 
 _BACKUPS: Final[dict[BackupSchedule, Message]] = {
@@ -27,6 +31,7 @@ _FIREWALLS: Final = {
     "web": phrase("HTTP and HTTPS open"),
     "db": phrase("database ports open to its own network"),
     "ssh-only": phrase("SSH open"),
+    "locked": phrase("open only as far as enforced security groups allow"),
     "custom": phrase("with its own firewall rules"),
 }
 
@@ -39,8 +44,9 @@ def _protection(db: Database) -> Message:
 
 
 def summarize(
-    db: Database,
+    db: Reader,
     *,
+    project: str,
     node: str,
     pools: Iterable[str],
     networks: Iterable[str],
@@ -56,7 +62,7 @@ def summarize(
     """
     pools, networks = tuple(dict.fromkeys(pools)), tuple(dict.fromkeys(networks))
     policies = selecting_policies(db, backups) if backups else []
-    preset, accepts = preset_name(firewall), accepts_connections(firewall)
+    preset, accepts = preset_name(firewall), accepts_connections(db, firewall, project)
     parts = [
         phrase("On {node}", node=node) if node else phrase("On a node that is not chosen yet"),
         *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
@@ -65,7 +71,7 @@ def summarize(
         _BACKUPS[schedule_of(policies)],
         _FIREWALLS[preset] if accepts else phrase("accepts no incoming connection"),
     ]
-    sentence = Message(phrase("{facts}.", facts="").code, {"facts": parts})
+    sentence = _sentence(parts)
     return VmSummary(
         node=node,
         pools=pools,
@@ -80,12 +86,30 @@ def summarize(
     )
 
 
+def with_schedule(summary: VmSummary, schedule: BackupSchedule) -> VmSummary:
+    """Return a summary as it will be once a policy with this schedule selects the VM."""
+    facts: list[Message] = summary.said.values["facts"]
+    before = _BACKUPS[summary.backup_schedule]
+    sentence = _sentence([_BACKUPS[schedule] if fact == before else fact for fact in facts])
+    return msgspec.structs.replace(summary, backup_schedule=schedule, says=sentence.text, said=sentence)
+
+
+def _sentence(facts: list[Message]) -> Message:
+    return Message(phrase("{facts}.", facts="").code, {"facts": facts})
+
+
 def preset_name(policy: FirewallPolicy) -> str:
     """Return the name of the preset that a firewall equals, or ``custom``."""
     return next((name for name, preset in PRESETS.items() if preset == policy), "custom")
 
 
-def accepts_connections(policy: FirewallPolicy) -> bool:
-    """Return whether a firewall may let a connection in. Membership in a security group counts as such a rule."""
-    has_rule = any(rule.direction == "in" and rule.action == "accept" for rule in policy.rules)
-    return policy.default_in == "accept" or has_rule or bool(policy.groups)
+def accepts_connections(db: Reader, policy: FirewallPolicy, project: str) -> bool:
+    """Return whether the firewall of a VM may let a connection in, with its own and the enforced security groups."""
+    effective = EffectiveRules(db)
+    rules = (rule for _, rule in effective.with_origins(policy, effective.enforced_in(project)))
+    # The first rule that accepts anything, or that refuses everything, decides. The last rule is the default.
+    return next(
+        rule.action == "accept"
+        for rule in rules
+        if rule.direction == "in" and (rule.action == "accept" or (rule.protocol == "any" and not rule.remote))
+    )

@@ -76,6 +76,11 @@ class EffectiveRules:
         customer = self._has_enforced() and self._reader.value(_CUSTOMER_OF_VM, (vm,))
         return self._enforced_for(customer) if customer else ()
 
+    def enforced_in(self, project: str) -> tuple[str, ...]:
+        """Return the same names for any VM of a project, even one that does not exist yet."""
+        customer = self._reader.value("SELECT customer FROM project WHERE name = ?", (project,))
+        return self._enforced_for(customer) if customer else ()
+
     def with_origins(self, policy: FirewallPolicy, enforced: tuple[str, ...]) -> list[tuple[str, FirewallRule]]:
         """Return each rule with its origin: ``enforced:NAME``, ``vm``, ``group:NAME`` or ``default``."""
         return [(origin, rule) for origin, rules in self._sections(policy, enforced) for rule in rules]

@@ -104,7 +104,7 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
         supports_snapshots=supports_snapshots(reader, vm),
         ssh_command=_ssh_command(reader, customer, vm),
         firewall=preset_name(firewall),
-        accepts_connections=accepts_connections(firewall),
+        accepts_connections=accepts_connections(reader, firewall, row.project),
         protected=is_protected(reader, vm),
     )
 

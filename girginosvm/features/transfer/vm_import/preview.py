@@ -67,6 +67,7 @@ def preview_import(
     disks = _disks(reader, source, hardware)
     summary = summarize(
         reader,
+        project=choices.project,
         node=node,
         pools=(disk.pool for disk in disks),
         networks=(nic.network.name for nic in nics),

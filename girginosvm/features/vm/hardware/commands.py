@@ -115,7 +115,7 @@ class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
         "girginosvm vm set web01 --vcpu 4 --memory 8GiB",
         "girginosvm vm set web01 --disk-iops 2000 --network-mbit-s 100",
         "girginosvm vm set web01 --iso systemrescue --boot iso",
-        "girginosvm vm set web01 --after db01",
+        "girginosvm vm set web01 --start-after db01",
         "girginosvm vm set web01 --cpu-model default --machine-type latest",
     ),
 )
@@ -193,8 +193,9 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         | None,
         field(
             'VMs that must start before this VM; replaces the current list; "": none. This VM waits until their '
-            "guest agents answer, for 5 minutes at most; `vm set --start-after` changes that.",
-            flag="after",
+            "guest agents answer, for 5 minutes at most; `vm set --add-start-after` changes that.",
+            flag="start-after",
+            former_flag="after",
             resource="vm",
             separated=True,
             unique=True,

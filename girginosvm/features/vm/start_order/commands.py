@@ -41,9 +41,9 @@ class StartOrderSet(msgspec.Struct, frozen=True, kw_only=True):
     response=StartOrderSet,
     levels=(4,),
     examples=(
-        "girginosvm vm set web01 --start-after db01",
-        "girginosvm vm set web01 --start-after db01 --ready tcp:5432 --max-wait 600",
-        "girginosvm vm set web01 --start-after router --ready running --delay 30",
+        "girginosvm vm set web01 --add-start-after db01",
+        "girginosvm vm set web01 --add-start-after db01 --ready tcp:5432 --max-wait 600",
+        "girginosvm vm set web01 --add-start-after router --ready running --delay 30",
     ),
 )
 class SetStartOrder(Command, frozen=True, kw_only=True):

@@ -52,19 +52,12 @@ function joinSizeFields(form) {
   rows.forEach((row) => row.remove());
 }
 
-/** The summary of a preview, as it will be once the VM is in a policy with this schedule. */
-function withBackups(summary, schedule) {
-  const [before, after] = ["not backed up", `backed up ${schedule === "other" ? "on a schedule" : schedule}`];
-  const facts = summary.said.values.facts.map((fact) => (fact.code === before ? { code: after } : fact));
-  return { ...summary, backup_schedule: schedule, says: summary.says.replace(before, after), said: { ...summary.said, values: { facts } } };
-}
-
 /** What the VM will get, in one sentence, and why it gets that node; or why no node is suitable. */
 function outcome(backup, memoryMb) {
   const preview = lastPreview();
   if (!preview) return "";
-  const summary = backup?.apply ? withBackups(preview.summary, backup.schedule) : preview.summary;
-  return [preview.node && h("div", { class: "outcome" }, summaryLine(summary)), h("span", {}, placementText(preview, memoryMb))];
+  const summary = (backup?.apply && preview.backed_up_summaries[backup.schedule]) || preview.summary;
+  return [preview.node && h("div", { class: "outcome" }, summaryLine(summary, { hasPresetField: true })), h("span", {}, placementText(preview, memoryMb))];
 }
 
 /** Complete the drawn form, and return its `behaviour`. */

@@ -12,24 +12,34 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Problem
 from girginosvm.core.tenants import actor_id
 from girginosvm.features.access.customer.project_commands import ChangeProject, RemoveProject
+from girginosvm.features.access.quota.commands import SetQuota
 from girginosvm.features.access.vm_defaults.commands import SetVmDefaults
 from girginosvm.features.access.vm_defaults.records import VmDefaults, stored_defaults
 from girginosvm.features.administration.join.returning_settings import ReturnSettings
 from girginosvm.features.backup.policy.commands import SetBackupPolicy
+from girginosvm.features.backup.policy.records import get_policy
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.queries import PreviewRestore
 from girginosvm.features.backup.vm_summary.placement_preview import PreviewPlacement
 from girginosvm.features.backup.vm_summary.queries import summary_of
 from girginosvm.features.cluster.membership.responses import ImportedPool, NodeInventory
 from girginosvm.features.cluster.safeguard.commands import SetSafeguard
+from girginosvm.features.network.firewall.enforcement import EnforceGroup
+from girginosvm.features.network.firewall.groups import SetGroup
+from girginosvm.features.network.firewall.rules import FirewallRule
 from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.storage.pool.commands import AddPool, RemovePool
 from girginosvm.features.tenants.self_service.offer_commands import AddOffers
+from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.hardware.plan_commands import AddPlan, ChangePlan, RemovePlan
+from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.vm.commands import CreateVm
 from tests.support.confined_users import send
-from tests.support.feature_engine import ADMIN, NODE
+from tests.support.feature_engine import ADMIN, NODE, Engine
+from tests.support.member_records import FIRST, SECOND
+from tests.support.replica_records import create_members, run_vm
+from tests.support.shared_pools import add_shared_pool
 from tests.support.team_cluster import TeamCluster
 
 
@@ -188,3 +198,91 @@ def test_preview_offers_the_tag_with_which_a_policy_selects_the_vm(cluster: Clus
     assert (choice.policy, choice.schedule, choice.tag) == ("weekly", "weekly", "keep")
     tagged = cluster.send(PreviewPlacement(image="tiny", tags=choice.tag))
     assert (tagged.summary.backup_policies, tagged.backup_choices) == (("weekly",), [])
+
+
+@pytest.mark.parametrize(("first_level", "level"), [(4, 4), (4, 5), (5, 5)])
+def test_old_client_that_sends_default_gets_the_objects_with_that_name(first_level: int, level: int) -> None:
+    cluster = Cluster(level=first_level)
+    with contextlib.closing(cluster.engine):
+        if level > first_level:
+            cluster.engine.raise_level(level)
+        if level == 5:
+            cluster.run(SetVmDefaults(pool=cluster.fast, network=cluster.public))
+        named = cluster.send(CreateVm(name="old", image="tiny", pool="default", network="default"))["vm"]
+        summary = summary_of(cluster.engine.reader, named)
+        assert (summary.pools, summary.networks) == (("default",), ("default",))
+        assert cluster.chosen()[:2] == (("fast", "public") if level == 5 else ("default", "default"))
+
+
+@pytest.mark.parametrize("is_removed_before_upgrade", [True, False])
+def test_network_named_default_that_is_created_again_is_the_default_as_before(is_removed_before_upgrade: bool) -> None:
+    with contextlib.closing(Engine(level=4)) as engine:
+        engine.furnish()
+        engine.run(AddNetwork(name="other", bridge="br-other", cidr="10.7.0.0/24"))
+        removal = RemoveNetwork(network=engine.reader.value("SELECT id FROM network WHERE name = 'default'"))
+        steps = [lambda: engine.run(removal), lambda: engine.raise_level(5)]
+        for step in steps if is_removed_before_upgrade else reversed(steps):
+            step()
+        again = engine.run(AddNetwork(name="default", bridge="br-new", cidr="10.8.0.0/24"))["network"]
+        assert Defaults(engine.reader, "default").choose("network").value == again
+
+
+@pytest.mark.parametrize(
+    ("rule", "preset", "ending"),
+    [
+        (FirewallRule(protocol="tcp", ports="22"), "locked", "open only as far as enforced security groups allow."),
+        (FirewallRule(action="drop"), "open", "accepts no incoming connection."),
+        (FirewallRule(action="drop", protocol="tcp", ports="25"), "ssh-only", "SSH open."),
+    ],
+)
+def test_summary_counts_enforced_groups(cluster: Cluster, rule: FirewallRule, preset: Any, ending: str) -> None:
+    cluster.run(SetGroup(name="provider", rules=(rule,)))
+    cluster.run(EnforceGroup(group=cluster.id("security_group", "provider")))
+    fields = {"image": "tiny", "project": "acme", "network": "public", "firewall": preset}
+    preview = cluster.send(PreviewPlacement(**fields)).summary
+    assert preview.says.endswith(ending)
+    assert preview == summary_of(cluster.engine.reader, cluster.send(CreateVm(name="web", **fields))["vm"])
+
+
+@pytest.mark.parametrize("project", ["lab", "acme"])
+@pytest.mark.parametrize(("name", "vcpu", "code"), [("web", 1, "name-taken"), ("db", 2, "quota-exceeded")])
+def test_preview_with_a_name_is_refused_as_the_creation_is(
+    cluster: Cluster, name: str, vcpu: int, code: str, project: str
+) -> None:
+    cluster.send(CreateVm(name="web", image="tiny", project=project, vcpu=1))
+    cluster.send(SetQuota(customer=cluster.acme, vcpu=2) if project == "acme" else SetQuota(project=project, vcpu=2))
+    assert cluster.send(PreviewPlacement(name="db", image="tiny", project=project, vcpu=1)).node
+    refusals = []
+    for kind in (PreviewPlacement, CreateVm):
+        with pytest.raises(Problem) as raised:
+            cluster.send(kind(name=name, image="tiny", project=project, vcpu=vcpu))
+        refusals.append((raised.value.code, raised.value.detail))
+    assert refusals == [(code, refusals[1][1])] * 2
+
+
+def test_vm_that_is_added_to_an_old_policy_changes_nothing_else_of_its_selection() -> None:
+    cluster = Cluster(level=4)
+    with contextlib.closing(cluster.engine):
+        cluster.send(SetBackupPolicy(name="old", destination="nas", tags=("Keep",), cron="0 9 * * 0"))
+        cluster.engine.raise_level(5)
+        foreseen = cluster.send(PreviewPlacement(image="tiny")).backed_up_summaries["weekly"]
+        vms = sorted(cluster.send(CreateVm(name=name, image="tiny"))["vm"] for name in ("a", "b"))
+        for vm in vms:
+            cluster.send(SetBackupPolicy(name="old", add_vms=(vm,)))
+        selector = get_policy(cluster.engine.reader, "old").settings.selection.selector
+        assert (selector.vms, selector.tags, selector.has_exact_tags) == (tuple(vms), ("Keep",), True)
+        assert summary_of(cluster.engine.reader, vms[0]).says == foreseen.says
+
+
+def test_summary_of_a_clone_names_the_node_that_it_moves_to(engine: Engine) -> None:
+    create_members(engine)
+    clone = engine.run(CloneVm(vm=run_vm(engine, "web", node=FIRST), name="copy", node=SECOND))["vm"]
+    assert summary_of(engine.reader, clone).node == engine.reader.value("SELECT name FROM node WHERE id = ?", (SECOND,))
+
+
+@pytest.mark.parametrize("node", ["", FIRST])
+def test_vm_in_a_shared_pool_needs_no_copy_even_on_a_chosen_node(engine: Engine, node: str) -> None:
+    create_members(engine)
+    image, pool = engine.reader.value("SELECT id FROM image"), add_shared_pool(engine)
+    says = PreviewPlacement(image=image, pool=pool, node=node, protect=True).fetch(engine.reader).summary.says
+    assert ", protected as soon as automatic failover is on, " in says

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -88,7 +88,7 @@ def summarize(
 
 def with_schedule(summary: VmSummary, schedule: BackupSchedule) -> VmSummary:
     """Return a summary as it will be once a policy with this schedule selects the VM."""
-    facts: list[Message] = summary.said.values["facts"]
+    facts = cast(list[Message], summary.said.values["facts"])
     before = _BACKUPS[summary.backup_schedule]
     sentence = _sentence([_BACKUPS[schedule] if fact == before else fact for fact in facts])
     return msgspec.structs.replace(summary, backup_schedule=schedule, says=sentence.text, said=sentence)

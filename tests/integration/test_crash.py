@@ -57,6 +57,7 @@ from tests.integration.test_two_nodes import COPY_FAILPOINTS
 from tests.integration.test_uefi_variables import FIRMWARE_FAILPOINTS
 from tests.integration.test_vm_backups import BACKUP_FAILPOINTS
 from tests.integration.test_vm_exports import EXPORT_FAILPOINTS
+from tests.integration.test_vm_guest_commands import EXEC_FAILPOINTS
 from tests.integration.test_vm_restores import VM_RESTORE_FAILPOINTS
 from tests.integration.test_warm_standbys import WARM_STANDBY_FAILPOINTS
 from tests.integration.test_without_quorum import OVERRIDE_FAILPOINTS
@@ -149,6 +150,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *DATABASE_LOSS_FAILPOINTS,
         *REPLACEMENT_FAILPOINTS,
         *TRIAL_FAILPOINTS,
+        *EXEC_FAILPOINTS,
         *SHARED_POOL_FAILPOINTS,
         *POOL_DISK_FAILPOINTS,
     )

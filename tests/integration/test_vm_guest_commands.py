@@ -12,6 +12,9 @@ import pytest
 from tests.support.node_processes import REPO
 from tests.support.vm_pair import host_of, run_pair, run_vm
 
+EXEC_FAILPOINTS = [
+    f"agent/guest_agents.{call}:{when}" for call in ("start_program", "program_result") for when in ("before", "after")
+]
 SECRET = "an-argument-that-is-secret"
 
 
@@ -78,6 +81,15 @@ def test_paused_vm_is_refused_with_the_command_that_resumes_it(pair):
     refused = vm_exec(pair["n1"], vm, "--", "true")
     assert refused.returncode == 5
     assert "girginosvm vm resume" in refused.stderr
+
+
+@pytest.mark.parametrize("point", EXEC_FAILPOINTS)
+def test_command_is_not_repeated_when_the_agent_of_its_node_dies(pair, point):
+    (pair["n1"].root / "fuse").write_text(point)
+    lost = vm_exec(pair["n2"], "web", "--", "echo", "once")
+    assert (lost.returncode, lost.stdout) == (9, "")
+    assert "it is not known whether the command has run" in lost.stderr
+    pair["n1"].wait_until(lambda: vm_exec(pair["n2"], "web", "--", "true").returncode == 0, "the next command")
 
 
 def test_vm_of_a_customer_is_refused_even_to_root(pair):

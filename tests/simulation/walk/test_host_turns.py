@@ -135,7 +135,7 @@ def test_reboot_names_what_the_boot_has_lost_until_a_user_accepts_that(impatient
         await run.do("ResumeHostRun", accept_missing=True)
         assert (await rest(run, 10), len(hosts.shutdowns), host_in(run, "h2").in_maintenance) == ("done", 1, False)
         (event,) = run.cluster.list("ListEvents", filter="kind=host_run.missing-accepted")
-        assert event.text.endswith(f"of node h2: {name}")
+        assert event.text.endswith(f"although node h2 lacks: {name}")
 
     run_with_hosts(sequence, settles=False)
 

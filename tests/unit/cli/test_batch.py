@@ -148,7 +148,7 @@ def test_migration_prints_its_target(agent: Any, run_cli: Callable[..., Any]) ->
 
 def test_restore_of_all_vms_gives_each_remark_and_hint_a_line(agent: Any, run_cli: Callable[..., Any]) -> None:
     results = [
-        {"name": "db", "node": "n1", "problem": None, "remarks": ["it is suspended"]},
+        {"vm": "1", "name": "db", "node": "n1", "problem": None, "remarks": ["it is suspended"]},
         {"name": "web", "node": "", "problem": {"detail": "it is in doubt", "hint": "decide"}, "remarks": []},
     ]
     agent.on("POST", "/v1/batches/restore", (202, {"operation": "o1"}))

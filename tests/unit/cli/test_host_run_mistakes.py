@@ -50,8 +50,10 @@ def test_scheduled_run_shows_its_time_and_no_work():
     assert _progress_lines(status | {"state": "checking"}) == ["h1: checking what the host needs"]
 
 
-def test_failover_time_of_a_pool_says_what_it_assumes():
-    assert "default settings" in "".join(result_notes("storage pool show", {"failover_ms": 1216}))
+def test_failover_time_of_a_pool_names_the_command_that_uses_the_settings():
+    assert "with your settings: girginosvm ha what-if" in "".join(
+        result_notes("storage pool show", {"failover_ms": 1216})
+    )
     assert result_notes("storage pool show", {"failover_ms": None}) == []
 
 

@@ -51,7 +51,7 @@ def test_evacuation_and_downtime_say_whether_the_host_may_go_down(agent: Any, ru
 
 def test_vm_show_says_on_a_terminal_what_protects_the_vm(agent: Any, run_cli: Any) -> None:
     agent.on("GET", "/v1/vms/web", (200, {**VM, "id": "1"}))
-    before = run_cli("vm show web").stdout
+    before = [line.split() for line in run_cli("vm show web").stdout.splitlines()]
     explanation = {"state": "unprotected", "obstacles": ["automatic failover is off"]}
     agent.on("GET", "/v1/vms/1/ha/explanation", (200, explanation))
     status = {"items": [{"state": "own-disk", "last_backup_at": None}]}
@@ -64,7 +64,9 @@ def test_vm_show_says_on_a_terminal_what_protects_the_vm(agent: Any, run_cli: An
         "Last backup: never",
         "Firewall: web (pending)",
     ]
-    assert run_cli("vm show web").stdout == before
+    piped = [line.split() for line in run_cli("vm show web").stdout.splitlines()]
+    assert piped[: len(before)] == before
+    assert ["FIREWALL", "web", "(pending)"] in piped
     status["items"][0]["destination_problem"] = "destination nas is full"
     agent.on("GET", "/v1/backup-status?with_ok=true&filter=id%3D1", (200, status))
     assert "destination nas is full" in run_cli("vm show web").stdout

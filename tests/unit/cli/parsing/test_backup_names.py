@@ -26,7 +26,8 @@ def test_name_of_a_vm_selects_its_newest_complete_backup(agent, run_cli):
     agent.on("GET", LIST, (200, {"items": items}))
     agent.on("POST", "/v1/vm-backups/newest/restore", (200, {"vm": "1"}))
     result = run_cli("vm backup restore db --name check")
-    assert (result.code, agent.requests[-1].path) == (0, "/v1/vm-backups/newest/restore")
+    changes = [request.path for request in agent.requests if request.method == "POST"]
+    assert (result.code, changes) == (0, ["/v1/vm-backups/newest/restore"])
     assert result.stderr.startswith("The newest backup of db is newest, of 2026-05-06T02:00:00Z.\n")
 
 

@@ -176,7 +176,7 @@ def test_quorum_of_isolated_observer_advises_to_join_again() -> None:
     quorum = build_quorum(snapshot(status))
     assert (quorum.quorum, quorum.code) == (False, "quorum.cut-off")
     assert "replaced while it was off" in quorum.says
-    (join,) = [step for step in quorum.by_hand if "membership join" in step.command]
+    (join,) = [step for step in quorum.by_hand if "cluster join" in step.command]
     assert "girginosvm cluster remove n1 --lost" in join.what
     assert "girginosvm cluster recover" not in advised_commands(quorum)
     (check, *_) = check_raft(Facts(quorum=quorum))

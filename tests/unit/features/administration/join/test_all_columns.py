@@ -81,6 +81,7 @@ COLUMNS_THAT_DIFFER = {
 }
 # Their rows need a second node or VM, NAT, dedicated cores or work in progress. Other tests bring them along.
 COMPARED_ELSEWHERE = {
+    *("vm_pause", "vm_hibernation"),  # test_paused_vms.py of the walk
     "port_forward",
     "port_forward_range",
     "start_order",

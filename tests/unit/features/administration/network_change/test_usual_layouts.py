@@ -67,7 +67,7 @@ async def test_vlan_network_needs_its_mtu_on_the_trunk_and_not_on_the_management
 
 async def test_management_vlan_is_shared_with_vms_as_the_refusal_says(tagged):
     network = AddNetwork(name="lan", bridge="br-lan", vlan=10)
-    with pytest.raises(Conflict, match=r"uses VLAN 10.*node interface set br-lan --bridge eth0\.10"):
+    with pytest.raises(Conflict, match=r"uses VLAN 10.*node interface set br-lan --bridge-port eth0\.10"):
         await check_network(tagged.context, network, ADMIN)
     assert await tagged.change("br-lan", bridge="eth0.10") == {"br-lan": ("eth0.10", *ADDRESS)}
     tagged.engine.run(await check_network(tagged.context, network, ADMIN))

@@ -84,7 +84,7 @@ def test_interface_that_was_moved_is_in_its_last_network(site):
 
 @pytest.mark.parametrize(
     ("network", "project", "reason"),
-    [("inner", "shop", "--network"), ("theirs", "shop", "--network"), ("lan", "other", "another project")],
+    [("inner", "shop", "--map-network"), ("theirs", "shop", "--map-network"), ("lan", "other", "another project")],
 )
 def test_interface_that_cannot_be_given_is_named_and_the_vm_comes_back(site, network, project, reason):
     site.engine.run(AddNetwork(name="theirs", bridge="br-theirs", cidr="10.8.0.0/24", project="stranger"))

@@ -147,7 +147,10 @@ async def test_refused_sign_in_has_its_enhanced_status_and_its_cause(reader: Rea
                 "the server has switched off SMTP sign-in",
             ),
             (f"{failed} the user credentials were incorrect.", "(535 5.7.139); the user name or the password is wrong"),
-            ("550 5.7.30 Basic authentication is not supported for Client Submission.", "(550 5.7.30); passwords"),
+            (
+                "550 5.7.30 Basic authentication is not supported for Client Submission.",
+                "(550 5.7.30); the server has switched off",
+            ),
             ("534 5.7.9 Application-specific password required.", "needs an app password"),
             ("454 4.7.0 Temporary failure for planted", "(454 4.7.0)"),
         ):

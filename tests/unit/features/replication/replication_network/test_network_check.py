@@ -22,7 +22,7 @@ def check(engine, address):
 def test_missing_address_and_nodes_outside_the_network_are_named(engine):
     create_members(engine)
     assert check(engine, "") == []
-    assert "does not have" in check(engine, "10.20.0.1")[0][1]
+    assert "is not an address of this host" in check(engine, "10.20.0.1")[0][1]
     facts = msgspec.structs.replace(FACTS, addresses=("10.20.0.1",))
     engine.run(ReportNode(node=FIRST, name="first", facts=facts), node=FIRST)
     for node, address in ((FIRST, "10.20.0.1"), (SECOND, "10.20.0.2"), (THIRD, "2001:db8::3")):

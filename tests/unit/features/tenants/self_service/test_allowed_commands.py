@@ -27,6 +27,7 @@ from girginosvm.features.tenants.tenant.user_commands import RecordSignInLink, R
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.vm.pause.commands import HibernateVm, PauseVm, ResumeVm
 from girginosvm.features.vm.repair.access import AddSshKeys, SetGuestPassword
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
@@ -42,6 +43,9 @@ def commands_about(hosting: Hosting, names: dict[str, str]) -> dict[type[Command
     choices = {"plan": names["plan"], "image": names["image-id"], "network": names["network-id"]}
     commands = (
         StartVm(vm=vm),
+        PauseVm(vm=vm),
+        ResumeVm(vm=vm),
+        HibernateVm(vm=vm),
         StopVm(vm=vm),
         RebootVm(vm=vm),
         RebuildVm(vm=vm, purge=True, confirm=True),

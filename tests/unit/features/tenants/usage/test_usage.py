@@ -130,7 +130,7 @@ def test_existing_vms_get_an_interval_when_level_3_begins() -> None:
 
 
 @pytest.mark.parametrize(
-    ("period", "cause"), [({"start": "31.01.2027"}, "is not a time"), ({"end": "2027-01-01"}, "later than --from")]
+    ("period", "cause"), [({"start": "31.01.2027"}, "is not a time"), ({"end": "2027-01-01"}, "later than --since")]
 )
 def test_wrong_period_is_refused_with_its_cause(engine: Engine, period: dict[str, str], cause: str) -> None:
     with pytest.raises(Invalid, match=cause):

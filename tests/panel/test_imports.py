@@ -212,6 +212,7 @@ def test_whole_host_is_ticked_tried_and_finished(
         press(page, "Trial boot… shop")
         submit(page)
         expect_text(page, "its guest agent has answered")
+        expect_text(page, "Interface 0: the guest has answered on")
         assert check(page, "import-run") == []
         phone.evaluate("location.hash = '#/machines/imports'")
         expect_text(phone, "Beklenen kesinti")

@@ -10,7 +10,7 @@ from girginosvm.features.transfer.host_import import commands as of_host
 from girginosvm.features.transfer.vm_import import commands
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport, ReportImport
-from girginosvm.features.transfer.vm_import.responses import Trial
+from girginosvm.features.transfer.vm_import.responses import Trial, TriedInterface
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.tasks import ReportTask
@@ -64,10 +64,13 @@ def _record_host_import(log: LogRecorder, vm: str, report: dict) -> None:
     for kind in (of_host.FinishHostImport, of_host.ResumeHostImport):
         log.expect_refusal("not-looked-up", kind(source=host))
     log.run(ReportImport(**report, copied_bytes=100, took_ms=5000))
+    interface = TriedInterface(number=0, mac="bc:24:11:00:00:01", result="silent", expected=("192.0.2.9",))
+    tried = (interface,) if log.engine.reader.level >= 5 else ()
     for request, result in enumerate(("failed", "unconfirmed", "passed"), 1):
         problem = ErrorInfo("domain-off", "the guest has stopped") if result == "failed" else None
         log.run(commands.TryImport(name=vm))
-        log.run(ReportImport(**report, request=request, trial=Trial(result=result, duration_s=120, problem=problem)))
+        trial = Trial(result=result, duration_s=120, problem=problem)
+        log.run(ReportImport(**report, request=request, trial=trial, tried=tried))
     log.run(of_host.ContinueHostImport(source=host, kind="finish", origin=ORIGIN))
     log.run(of_host.CancelHostImport(source=host))
     log.run(ReportTask(**report, problem_code="cancelled", problem="cancelled"))

@@ -25,6 +25,7 @@ from tests.simulation.walk.loop import require_alive
 
 _READS = ("observe", "facts", "uses", "problem", "addresses", "sizes", "read_tpm", "open_ports", "up_names")
 _READS += ("shared_pools.probe", "read_notes", "shared_pools.clients", "is_locked", "guest_users")
+_READS += ("probe_isolated",)
 _REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
 _REPEATED += ("networking.",)
 _COPIES = ("send", "copy_disks", "volumes.copy", "export", "receive")

@@ -7,6 +7,7 @@ import pytest
 
 from girginosvm.core.converter.settings import KeptSettings, StartPlace
 from girginosvm.core.converter.source import SourceNic
+from girginosvm.core.errors import HostError
 from tests.simulation.walk.imports import HOST, PASSWORD, SOURCE
 from tests.simulation.walk.pool_requests import ask, create_pool, refusal
 from tests.simulation.walk.sequences import step
@@ -197,15 +198,35 @@ async def test_trial_passes_only_with_a_guest_agent_and_leaves_an_ordinary_vm(ru
         tpms[vm] = "keys of the trial"
     await until(lambda: imports(run)["100"].trial.result == "unconfirmed")
     assert (imports(run)["100"].trial.has_screenshot, await node.context.host.domains.observe((vm,))) == (True, ())
+    assert [each.result for each in imports(run)["100"].trial_interfaces] == ["silent"]
     with node.host.state.edit("guest_faults") as faults:
         faults.clear()
     await run.do("TryImport", name="vm-100")
     await until(lambda: imports(run)["100"].trial.result == "passed")
+    (tried,) = imports(run)["100"].trial_interfaces
+    assert (tried.result, tried.answered, len(tried.expected)) == ("answered", tried.expected, 1)
     assert run.cluster.engine.rows("SELECT vm FROM vm_tpm WHERE vm = ?", vm) == []
     await finish(run)
     await step(run, "StartVm", vm="vm-100")
     assert len((await node.context.host.domains.observe((vm,)))[0].nics) == 1
     assert not list(node.context.settings.path("imports").iterdir())
+
+
+@with_destination
+async def test_copy_boots_without_interfaces_if_the_host_refuses_them(run):
+    _, node = await silent_trial(run)
+    await until(lambda: imports(run)["100"].trial.result == "unconfirmed")
+    domains, start_domain = node.context.host.domains, node.context.host.domains.start
+
+    async def refuse_once(*arguments, **options):
+        domains.start = start_domain
+        raise HostError("libvirt-refused", "Permission denied")
+
+    domains.start = refuse_once
+    await run.do("TryImport", name="vm-100", duration_s=5)
+    await until(lambda: imports(run)["100"].trial.result == "unconfirmed")
+    assert [each.result for each in imports(run)["100"].trial_interfaces] == ["untested"]
+    await finish(run)
 
 
 @pytest.mark.parametrize("crashes", [False, True])

@@ -66,6 +66,7 @@ async def start_trial(work: TaskContext, found: Mapping[str, Sequence[str]]) -> 
         # A security module of the host may deny QEMU the sockets. The interfaces then stay untested.
         work.node.log.warning("import.trial-without-interfaces", vm=work.vm.name, detail=error.detail)
         await _boot(work, ())
+        test.is_possible = False
     return test
 
 

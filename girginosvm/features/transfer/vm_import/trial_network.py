@@ -65,6 +65,7 @@ class NetworkTest:
         self._expected = [expected_addresses(nic, found.get(nic.mac, ())) for nic in vm.nics]
         self._answers: dict[str, NicAnswers] = {}
         self._is_settled = asyncio.Event()
+        self.is_possible = True  # false if the guest runs without its interfaces
         self.nics = tuple(
             IsolatedNic(
                 mac=nic.mac,
@@ -101,7 +102,8 @@ class NetworkTest:
     async def _probe(self) -> None:
         while True:
             with contextlib.suppress(HostError):
-                self._answers |= await self._node.host.guest_probes.probe_isolated(self._vm.id, self.nics)
+                nics = self.nics if self.is_possible else ()
+                self._answers |= await self._node.host.guest_probes.probe_isolated(self._vm.id, nics)
             if all(each.has_ssh or each.result in ("dhcp", "disconnected", "untested") for each in self.results):
                 self._is_settled.set()
             else:

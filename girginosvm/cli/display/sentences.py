@@ -421,7 +421,8 @@ SENTENCES: Final = _VM | _NETWORK_AND_STORAGE | _CLUSTER | _BACKUP_AND_ALERTS | 
 # These commands are sent like changes, but only show something, or answer with a table.
 ONLY_SHOWING: Final = frozenset(
     {
-        *(f"vm exec", "vm import-host {verb}" for verb in ("scan", "start", "finish", "resume")),
+        "vm exec",
+        *(f"vm import-host {verb}" for verb in ("scan", "start", "finish", "resume")),
         "backup key show",
         "balance apply",
         "ha drill",

@@ -175,9 +175,12 @@ def test_migration_names_the_bridge_that_the_target_lacks_and_ends():
 
 def test_migration_waits_for_the_image_while_the_agent_of_the_source_restarts():
     async def sequence(run):
-        await run.do("crash_agent", node="h1")
-        await step(run, "MigrateVm", vm="web")
-        assert guests(run) == ["h2"]
+        await run.do("stop_agent", node="h1", seconds=0)
+        assert await run.do("MigrateVm", vm="web") == ""
+        await run.do("wait", seconds=3)
+        await run.do("start_agent", node="h1")
+        await run.settle()
+        assert (last_move(run).state, guests(run)) == ("done", ["h2"])
 
     run_sequence(sequence)
 

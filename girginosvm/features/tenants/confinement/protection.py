@@ -24,7 +24,7 @@ def require_allowed(tx: Tx, command: Command) -> None:
             plan = get_options(tx, row.id).plan if command.plan is None else command.plan
         case _:
             return
-    project = tx.value("SELECT name FROM project WHERE id = ? OR name = ?", (project, project)) or project
+    project = tx.value("SELECT name FROM project WHERE id = ?", (project,)) or project
     if Defaults(tx, project, plan).protection().value != "on":
         detail = phrase(
             "only an operator can protect this VM, because protection is not the default in project {project}",

@@ -228,7 +228,8 @@ def test_every_destructive_command_has_preview(
     result = run_cli([*words, "--dry-run"])
     assert result.code == 0
     assert "what would go" in result.stdout
-    assert [request.method for request in agent.requests] == ["GET"]
+    reads_vm = command["name"] == "vm snapshot revert"  # its preview is the snapshot, and the VM may be hibernated
+    assert [request.method for request in agent.requests] == ["GET"] * (1 + reads_vm)
 
 
 def test_dry_run_passes_flags_to_preview(agent: Any, run_cli: Callable[..., Any]) -> None:

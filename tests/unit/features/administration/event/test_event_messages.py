@@ -29,7 +29,7 @@ NOT_RECORDED = {
     "event.vm.left-off",
     "event.vm.left-off.failover",
     "event.vm.lost.kept",
-    *(f"event.vm.memory-discarded.{why}" for why in ("changed", "customer", "moved", "unused")),
+    *(f"event.vm.memory-discarded.{why}" for why in ("changed", "customer", "moved", "ran", "unused")),
     "event.vm.rescued",
     "event.vm.protection-ends",
     "event.vm.protection-stays",

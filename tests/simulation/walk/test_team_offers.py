@@ -73,7 +73,7 @@ async def test_withdrawn_offer_stops_each_new_use_and_leaves_the_vm(run):
     team = await Team.create(run)
     await step(run, "RunVmBackup", vm="cart")
     new_vms = [
-        ("CreateVm", CART | {"name": "new", "network": "default"}),
+        ("CreateVm", CART | {"name": "new", "network": "default", "pool": "default"}),
         ("CloneVm", {"vm": "cart", "name": "new"}),
         ("RestoreBackup", {"backup": backups(run)[0].id, "name": "new"}),
     ]

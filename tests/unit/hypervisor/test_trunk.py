@@ -72,9 +72,9 @@ def test_mtu_of_the_trunk_limits_a_network_and_that_of_the_management_vlan_does_
 @pytest.mark.parametrize(
     ("host", "uplink", "advice"),
     [
-        (TAGGED, "bond0.10", "node interface set br-vms --bridge bond0.10"),
+        (TAGGED, "bond0.10", "node interface set br-vms --bridge-port bond0.10"),
         (BRIDGED, "br0", "create the network with --bridge br0"),
-        ((*UNTAGGED_BRIDGE, vlan("storage", "bond0", 10)), "br0", "node interface set br-vms --bridge storage"),
+        ((*UNTAGGED_BRIDGE, vlan("storage", "bond0", 10)), "br0", "node interface set br-vms --bridge-port storage"),
     ],
 )
 def test_vlan_that_the_host_has_itself_is_refused_with_the_way_to_share_it(host, uplink, advice):

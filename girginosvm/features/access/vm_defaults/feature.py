@@ -11,9 +11,9 @@ from girginosvm.features.access.vm_defaults import commands, service
 _TABLE: Final = """
 CREATE TABLE vm_default (
   scope TEXT NOT NULL, owner TEXT NOT NULL, pool TEXT NOT NULL, network TEXT NOT NULL, firewall TEXT NOT NULL,
-  protection TEXT NOT NULL, PRIMARY KEY (scope, owner)
+  protection TEXT NOT NULL, one TEXT NOT NULL DEFAULT '1', PRIMARY KEY (scope, owner)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO vm_default VALUES ('cluster', '', 'default', 'default', '', '');
+INSERT INTO vm_default VALUES ('cluster', '', 'default', 'default', '', '', '1');
 """
 
 MANIFEST: Final = Feature(

@@ -37,6 +37,8 @@ class ShowVmDefaults(Query, frozen=True, kw_only=True):
     """A default of the project comes first, then one of the plan, then one of the cluster. If only one pool or network
     can be used, it is the default."""
 
+    etag_rows = (("vm_default", "one"),)
+
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
     plan: Annotated[str, field("Plan of the VM.", resource="plan", max_length=63)] = ""
     network: Annotated[

@@ -20,7 +20,12 @@ CHANGES = {command["name"]: command for command in COMMANDS if command["method"]
 RESPONSES = {kind.action.cli: kind.action.response for kind in REGISTRY.actions}
 # What the command line adds to the answers of the API.
 LOOKED_UP = {"status", "reboot", "newest_snapshot", "new_name"}
-ADDED = {"backup scan": {"added", "removed", "marked"}, "vm backup restore": {"vm"}, "update apply": {"state"}}
+ADDED = {
+    "backup scan": {"added", "removed", "marked"},
+    "vm backup restore": {"vm"},
+    "update apply": {"state"},
+    "backup policy set": {"selected_vms"},
+}
 SHOWN_ONCE = re.compile(r"(^|_)(token|secret|key|password|url|uri|codes|command|archive|warnings?)$")
 # Fields with such a name that hold no secret, and that the user has typed.
 NOT_SECRET = {"public_key", "public_url", "has_secret", "must_change_password"}

@@ -43,9 +43,6 @@ def commands_about(hosting: Hosting, names: dict[str, str]) -> dict[type[Command
     choices = {"plan": names["plan"], "image": names["image-id"], "network": names["network-id"]}
     commands = (
         StartVm(vm=vm),
-        PauseVm(vm=vm),
-        ResumeVm(vm=vm),
-        HibernateVm(vm=vm),
         StopVm(vm=vm),
         RebootVm(vm=vm),
         RebuildVm(vm=vm, purge=True, confirm=True),
@@ -95,6 +92,7 @@ def later_commands_about(names: dict[str, str]) -> dict[type[Command], Command]:
         SaveSshKey(customer=customer, name="new", public_key=SSH_KEY, fingerprint="SHA256:b"),
         RenameSshKey(customer=customer, key=key, name="new"),
         RemoveSshKey(customer=customer, key=key),
+        *(kind(vm=names["vm-id"]) for kind in (PauseVm, ResumeVm, HibernateVm)),
     )
     return {type(command): command for command in commands}
 
@@ -109,7 +107,14 @@ async def test_forwards_and_keys_of_another_customer_are_refused(new_hosting: Ho
     )
     actor = hosting.actor_of(hosting.ada, hosting.acme)
     codes = [hosting.refusal(command, actor=actor) for command in (*foreign.values(), *mixed)]
-    assert codes == ["vm-missing", *["forward-missing"] * 2, *["ssh-key-missing"] * 4, "provider-only"]
+    assert codes == [
+        "vm-missing",
+        *["forward-missing"] * 2,
+        *["ssh-key-missing"] * 3,
+        *["vm-missing"] * 3,
+        "ssh-key-missing",
+        "provider-only",
+    ]
 
 
 async def test_every_allowed_command_is_refused_for_the_objects_of_another_customer(hosting, code_for) -> None:

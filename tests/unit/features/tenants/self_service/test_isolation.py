@@ -123,6 +123,7 @@ CASES: dict[str, dict[str, Any]] = {
 # Fields that name no existing object. Tests below cover the names of new objects, cursors, filters and rules.
 PLAIN_FIELDS = {
     "month",
+    "discard_memory",
     *("assertion", "attestation", "origin"),  # test_tenant_passkeys.py tries those of other users
     "language",
     *("count", "firewall", "location", "nic", "port", "protocol", "public_key", "vm_port"),

@@ -126,7 +126,7 @@ def test_added_entry_does_not_take_the_place_of_an_archive() -> None:
             file = f"list_c_center/snapshots/{hashlib.sha256(content).hexdigest()}"
             assert not RestClient(server.spec()).is_refused("POST", file, content)
         assert opened.list_files("c/center") == {"archive": 4}
-        with pytest.raises(HostError, match=f"several contents.*{hashlib.sha256(b'real').hexdigest()}"):
+        with pytest.raises(HostError, match=f"several versions.*{hashlib.sha256(b'real').hexdigest()}"):
             opened.read("c/center/archive")
 
 

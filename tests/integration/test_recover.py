@@ -81,7 +81,7 @@ def _check_lost_quorum_advice(node: Node, center: dict[str, str]) -> None:
     assert preview["command"] == 'girginosvm cluster recover --lost-node n1 --proof "HOW YOU KNOW IT"'
     assert preview["centers"] == [
         f"n1 serves {center['public_url']} again after it has joined again; to use this node instead: girginosvm "
-        f"center promote --bind {center['bind']} --public-url {center['public_url']}"
+        f"cluster center promote --bind {center['bind']} --public-url {center['public_url']}"
     ]
     assert not recovery_events(node)
 

@@ -48,6 +48,6 @@ def test_retained_disk_replaces_the_first_one(page: Page, node: Node) -> None:
     button(page, "Attach retained disk…").click()
     page.locator("dialog [name=replace]").select_option("0")
     expect(page.locator("dialog")).to_contain_text("Its present disk is retained.")
-    expect(page.locator("dialog")).to_contain_text("--replace 0")
+    expect(page.locator("dialog")).to_contain_text("--replace-disk 0")
     submit(page, "The disk was attached")
     assert places() == (retained, own)

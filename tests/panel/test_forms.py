@@ -132,7 +132,7 @@ def test_deleting_image_requires_name_and_shows_command(open_page: Any, daemon: 
     dialog = page.get_by_role("alertdialog")
     assert "deleted" in dialog.locator(".impact").inner_text()
     dialog.locator("summary").click()
-    assert "girginosvm image rm almalinux-10" in dialog.locator("pre").first.inner_text()
+    assert "girginosvm image delete almalinux-10" in dialog.locator("pre").first.inner_text()
     submit = dialog.get_by_role("button", name="Delete almalinux-10")
     assert submit.is_disabled()
     dialog.get_by_label("Type almalinux-10").fill("almalinux-10")
@@ -231,7 +231,7 @@ def test_retention_is_visible_to_all_and_changed_by_administrator(open_page: Any
     page = section.page
     page.fill("[name=event_days]", "30")
     page.fill("[name=operation_days]", "0")
-    assert "girginosvm retention set --event-days 30 --operation-days 0 --yes" in page.locator("dialog").text_content()
+    assert "girginosvm event retention set --event-days 30 --operation-days 0 --yes" in page.locator("dialog").text_content()
     page.get_by_role("button", name="Change retention").click()
     expect(section).to_contain_text("30 days")
     expect(section).to_contain_text("forever")

@@ -39,7 +39,7 @@ def test_order_is_set_shown_in_both_directions_skipped_and_removed(chromium: Bro
             faults[db] = "deaf"
         node.call("POST", "/v1/batches/start", {"vms": [web, db]})
         page.get_by_role("link", name="Summary").click()
-        expect(main).to_contain_text("Its start waits for db. It goes on at", timeout=60_000)
+        expect(main).to_contain_text("Its start waits for db. The request continues at", timeout=60_000)
         expect(page.locator("h1")).to_contain_text("Waits for db")
         page.get_by_role("button", name="Start", exact=True).click()
         expect(page.locator("h1")).to_contain_text("Running", timeout=60_000)

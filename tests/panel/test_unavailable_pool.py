@@ -23,7 +23,7 @@ def test_new_disk_is_accepted_for_the_node_that_lacks_the_pool(open_page: Any, d
     pool = daemon.id_of("pool")
     add_pool(daemon.engine, node_id("n2"), free_gb=0, problem=PROBLEM, problem_code="pool-unavailable")
     page = open_page(f"#/storage/{pool}")
-    expect(page.locator("#detail")).to_contain_text("Deletions wait until it is back")
+    expect(page.locator("#detail")).to_contain_text("Deletions wait until the pool is back")
     expect(page.get_by_role("button", name="Accept the new disk on")).to_have_count(1)
     page.get_by_role("button", name="Accept the new disk on n2").click()
     page.locator("dialog input[type=text], dialog input:not([type])").first.fill("default")

@@ -15,7 +15,6 @@ from girginosvm.cli.client import REQUEST_TIMEOUT_S, Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import output
-from girginosvm.cli.display.outdated_notes import outdated_notes
 from girginosvm.cli.errors import (
     EXIT_CODES,
     INTERRUPTED,
@@ -26,8 +25,6 @@ from girginosvm.cli.errors import (
     usage_error,
 )
 from girginosvm.cli.parsing import aliases, arguments, command_parser, secret_input
-from girginosvm.cli.parsing.mistaken_options import MistakenOptions
-from girginosvm.cli.running import dispatch
 from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
@@ -122,6 +119,10 @@ class CommandLine:
             self._console.print_message(f"{self._console.prog}: {warning}")
         if command["kind"] == "local":
             return self._run_local(invocation)
+        from girginosvm.cli.display.outdated_notes import outdated_notes  # the help needs none of these
+        from girginosvm.cli.parsing.mistaken_options import MistakenOptions
+        from girginosvm.cli.running import dispatch
+
         mistakes = MistakenOptions(invocation, global_options, self._environment)
         try:
             client = self._create_client(invocation.options, command["name"])

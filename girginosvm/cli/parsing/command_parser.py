@@ -135,6 +135,7 @@ def build_parser(
     formatter: type[argparse.HelpFormatter],
     *,
     only_options: bool = False,
+    has_description: bool = True,
     forms: str = "",
 ) -> argparse.ArgumentParser:
     """Return the argument parser of one command, for its help.
@@ -146,7 +147,7 @@ def build_parser(
     parser = _Parser(
         prog=f"{prog} {shown_name(command['name'])}",
         usage=f"{prog} {usage_of(command)} [OPTIONS]",
-        description="" if only_options else _description(command),
+        description="" if only_options or not has_description else _description(command),
         epilog="\n\n".join(filter(None, [examples and f"Examples:\n{examples}", forms])) or None,
         formatter_class=formatter,
         add_help=False,

@@ -71,7 +71,7 @@ def describe(family: Family, prog: str) -> str:
 
 def own_flags(command: CliCommand) -> list[str]:
     """Return the options of a command that its help lists, without those that all commands have."""
-    groups = build_parser(command, "", argparse.HelpFormatter)._action_groups
+    groups = build_parser(command, "", argparse.HelpFormatter, has_description=False)._action_groups
     actions = (action for group in groups if group.title == "options" for action in group._group_actions)
     return [action.option_strings[0] for action in actions if action.help != argparse.SUPPRESS]
 

@@ -27,6 +27,7 @@ class CommandField(TypedDict, total=False):
     optional: bool  # null is allowed
     default: str | int | bool
     unit: str  # MiB or GiB
+    duration: str  # the text is a duration, usually of seconds, hours or days
     ref: str  # resource whose names are allowed
     file: str  # the option with this flag takes a file instead of the value
     secret: str  # "hash" for a password

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from girginosvm.cli.commands import CliCommand
 
 '''
-_COPIED_METADATA: Final = ("former_flag", "unit", "ref", "file", "secret", "sensitive", "separated")
+_COPIED_METADATA: Final = ("former_flag", "unit", "duration", "ref", "file", "secret", "sensitive", "separated")
 
 
 def command_table(registry: Registry) -> tuple[list[dict[str, Any]], dict[str, str]]:

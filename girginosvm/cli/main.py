@@ -115,7 +115,8 @@ class CommandLine:
     def _run_command(self, invocation: Invocation, global_options: list[str], verb: str) -> int:
         command = invocation.command
         invocation.options._environment = self._environment
-        for warning in (*getattr(invocation.options, "_warnings", ()), *arguments.rule_warnings(invocation)):
+        doubts = (*arguments.rule_warnings(invocation), *arguments.duration_warnings(invocation))
+        for warning in (*getattr(invocation.options, "_warnings", ()), *doubts):
             self._console.print_message(f"{self._console.prog}: {warning}")
         if command["kind"] == "local":
             return self._run_local(invocation)

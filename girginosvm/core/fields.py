@@ -6,6 +6,7 @@ not know is stored in ``extra``:
 * ``flag``: name of the CLI option if it differs (``memory_mb`` is ``--memory``).
 * ``former_flag``: the name under which the option was released. It keeps working, and the help does not show it.
 * ``unit``: ``MiB`` or ``GiB``. The CLI accepts suffixes, forms show it.
+* ``duration``: this text is a duration, usually of ``seconds``, ``hours`` or ``days`` (``core.parsing.durations``).
 * ``ref``: the kind of resource that the field names. A name is replaced by its id before the command enters the log.
 * ``secret``: ``hash`` (argon2id) or ``seal`` (encrypt with the cluster key) before the command enters the log.
 * ``file``: the CLI option that reads the value from a file (``--user-data FILE``).
@@ -39,6 +40,7 @@ def field(
     flag: str = "",
     former_flag: str = "",
     unit: str = "",
+    duration: str = "",
     resource: str = "",
     secret: str = "",
     file: str = "",
@@ -59,6 +61,7 @@ def field(
         "flag": flag,
         "former_flag": former_flag,
         "unit": unit,
+        "duration": duration,
         "ref": resource,
         "secret": secret,
         "file": file,
@@ -109,6 +112,8 @@ ImageName = Annotated[
 NameOrId = Annotated[str, field("Name or ID.", min_length=1, max_length=63)]
 # The log has the id. A name that two projects use needs the project, too.
 VmRef = Annotated[str, field("VM, by name, project/name or ID.", resource="vm", min_length=1, max_length=127)]
+# The node that gets the request puts the zone's rule behind the name (``features.shared.time_zone``).
+SCHEDULE_ZONE_HELP: Final = "Time zone of the schedule, such as Europe/Berlin, with daylight saving time. Default: UTC."
 ReportNumber = Annotated[
     int, field("Number of the report; newer reports have higher ones. 0: not numbered.", ge=0, le=2**63 - 1)
 ]

@@ -15,7 +15,8 @@ import msgspec
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.logger import Level
 from girginosvm.core.parsing import text
-from girginosvm.core.parsing.units import MIB, parse_dead_after_ms, parse_duration_s, parse_size, parse_whole_number
+from girginosvm.core.parsing.durations import read_duration
+from girginosvm.core.parsing.units import MIB, parse_dead_after_ms, parse_size, parse_whole_number
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65_535)]
 Days = Annotated[int, msgspec.Meta(ge=0, le=36_500)]
@@ -299,7 +300,7 @@ def _to_int(name: str, value: Any) -> int | None:
         try:
             if name.endswith(_SIZE_SUFFIXES):
                 return parse_size(value, 1 if name.endswith("_bytes") else MIB)
-            return parse_duration_s(value) if name in _DURATIONS else parse_whole_number(value)
+            return read_duration(value).seconds if name in _DURATIONS else parse_whole_number(value)
         except ValueError:
             return None
     if isinstance(value, float) and value.is_integer():

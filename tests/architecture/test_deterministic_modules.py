@@ -55,6 +55,7 @@ SINGLE_NODE_FILES = (
     "file_users.py",
     "firmware.py",
     "handlers.py",
+    "zone_data.py",
     "host_power.py",
     "early_download.py",
     "comparison.py",

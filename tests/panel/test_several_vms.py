@@ -132,7 +132,7 @@ def test_lists_across_vms_answer_what_fills_the_pool_and_what_has_no_schedule(ch
         page.get_by_role("link", name="Snapshots").click()
         expect(rows).to_contain_text(["x-smallbefore"])
         page.get_by_role("link", name="Schedules").click()
-        expect(rows.filter(has_text="x-small")).to_contain_text("Daily at 03:00 · keeps 7")
+        expect(rows.filter(has_text="x-small")).to_contain_text("Daily at 03:00 (UTC) · keeps 7")
         press(page, "No snapshot schedule")
         expect(rows.filter(has_text="x-").locator(".k-name")).to_have_text(["x-large"])
         page.get_by_role("link", name="Disks").click()

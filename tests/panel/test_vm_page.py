@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -163,23 +162,21 @@ def test_form_shows_the_main_choices_and_offers_a_used_key_again(page: Page, nod
     expect(page.locator(".equivalent pre").nth(1)).to_contain_text(KEY)
 
 
-def test_schedule_is_entered_in_local_time_and_warns_of_daylight_saving(open_panel: OpenPanel, web: str) -> None:
+def test_schedule_is_proposed_in_the_time_zone_of_the_browser(open_panel: OpenPanel, web: str) -> None:
     page = open_panel("#/overview", "operator")
     page.context.new_cdp_session(page).send("Emulation.setTimezoneOverride", {"timezoneId": "Europe/Berlin"})
-    page.clock.set_fixed_time(datetime(2027, 1, 13, 12, tzinfo=UTC))
     visit(page, f"machines/{web}/protection/schedules")
     button(page, "Add schedule…").click()
     line = page.locator("dialog pre").first
-    expect(line).to_contain_text("--cron '0 2 * * *'")
-    expect(page.locator("#s-time")).to_contain_text("after the clocks change, it runs at 04:00")
+    expect(line).to_contain_text("--cron '0 3 * * *'")
+    expect(line).to_contain_text("--schedule-zone Europe/Berlin")
     expect(page.locator("#f-cron")).to_be_hidden()
     page.select_option("#f-repeat", "weekly")
     page.select_option("#f-weekday", label="Monday")
     page.fill("#f-time", "00:30")
-    expect(line).to_contain_text("--cron '30 23 * * 0'")
+    expect(line).to_contain_text("--cron '30 0 * * 1'")
     submit(page)
-    # The node computes the next run by its own clock, which may be in the summer.
-    expect(page.locator(".loaded-list li")).to_contain_text(re.compile("Every Monday at 0[01]:30"))
+    expect(page.locator(".loaded-list li")).to_contain_text("Every Monday at 00:30 (Europe/Berlin)")
 
 
 def test_protected_vm_is_not_offered_for_deletion_from_a_row_of_the_list(page: Page, node: Node) -> None:

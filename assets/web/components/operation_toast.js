@@ -15,6 +15,10 @@ export async function showWarnings({ warnings = [], warnings_said: said = [] }) 
   said.slice(0, MAX_WARNINGS).forEach((warning, n) => toast(translateMessage(warning) ?? warnings[n], "attn", WARNING_MS));
 }
 
+/** Show what the node says about durations that the user may have meant otherwise. */
+export const showDurationWarnings = (answer) =>
+  showWarnings({ warnings: answer?.duration_warnings, warnings_said: answer?.duration_warnings_said });
+
 /** `id`: the operation; `text`: what is shown until it ends; `doneText`: instead of the usual result. */
 export function operationToast(id, text, doneText = "") {
   if (!id) return toast(text);

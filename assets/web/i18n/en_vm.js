@@ -156,8 +156,6 @@ export default {
   "waits.until": "The request continues at {time} at the latest, or at once if you request that for this VM alone.",
   "schedule.daily": "Daily at {time}",
   "schedule.weekly": "Every {day} at {time}",
-  "schedule.zone": "In your time zone, {zone}.",
-  "schedule.zone.shifts": "In your time zone, {zone}. The schedule is stored as {utc} UTC and does not follow daylight saving time: after the clocks change, it runs at {other}.",
   "standby.add": "Protect on a chosen node…",
   "standby.end": "End protection…",
   "standby.promote": "Run on another node…",

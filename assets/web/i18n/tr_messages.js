@@ -618,6 +618,7 @@ export default {
   "says.event.maintenance.changed": "{start} ile {end} arasındaki bakım değiştirildi",
   "says.event.maintenance.cancelled": "{start} ile {end} arasındaki bakım iptal edildi",
   "says.event.channel.tested": "{name} alarm kanalı test edildi",
+  "says.event.channel.report-set.local": "{name} alarm kanalına her gün saat {time} ({zone}) olduğunda yedekleme raporu gönderilecek",
   "says.event.channel.report-set": "{name} alarm kanalına her gün {time} UTC'de yedekleme raporu gönderilecek",
   "says.event.channel.report-ended": "{name} alarm kanalına artık yedekleme raporu gönderilmeyecek",
   "says.event.channel.failed": "{name} alarm kanalı çalışmıyor: {why}",

@@ -156,8 +156,6 @@ export default {
   "waits.until": "En geç {time} itibarıyla devam eder; yalnızca bu sanal makine için isterseniz hemen devam eder.",
   "schedule.daily": "Her gün, saat {time}",
   "schedule.weekly": "Her {day}, saat {time}",
-  "schedule.zone": "Sizin saat diliminize göre: {zone}.",
-  "schedule.zone.shifts": "Sizin saat diliminize göre: {zone}. Zamanlama {utc} UTC olarak saklanır ve yaz saatini izlemez: saatler değiştikten sonra çalışma saati {other} olur.",
   "standby.add": "Seçilen düğümle koru…",
   "standby.end": "Korumayı kaldır…",
   "standby.promote": "Başka düğümde çalıştır…",

@@ -32,7 +32,7 @@ _NOT_REPEATED: Final = frozenset(
     domains primary_group
     destination location own_disk key_confirmed policy all_vms projects tags vms center cron window bandwidth_mib_s
     keep_deleted keep_inherited restore_test enabled ends_at last_at
-    match
+    match schedule_zone
     last_result removed bind level best_common external_id self_service require_second_factor suspended_at
     suspension_reason second_factor last_sign_in_at api_access group enforced enforced_only enforced_except armed
     stale_after_s flap_threshold flap_cooldown_s max_nodes_per_min dead_after_ms lease_wait_ms reserve replace_after_s

@@ -33,6 +33,8 @@ _QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", G
 
 def without_needless_fields(command: str, result: Any) -> Any:
     """Return a result without the fields that a table leaves out: warnings, and an order's `repeat` if it is false."""
+    if isinstance(result, dict) and "duration_warnings" in result:  # they were printed before the request
+        result = {name: item for name, item in result.items() if not name.startswith("duration_warnings")}
     if command in _WITH_SUMMARY and isinstance(result, dict):  # a note has its sentence
         left_out = ("summary", "backup_choices", "backed_up_summaries")
         result = {name: item for name, item in result.items() if name not in left_out}
@@ -55,6 +57,8 @@ def request_notes(command: str, values: dict[str, Any]) -> list[str]:
         sizes = [(what, values[name] * unit) for name, what, unit in _QUOTA_SIZES if values.get(name)]
         sentences = [f"The limit for {what} is now {format_size(size)}." for what, size in sizes]
         return [" ".join(sentences)] if sentences else []
+    if command == "backup policy set" and values.get("time_zone") and not values.get("schedule_zone"):
+        return ["--time-zone applies only to the retention. To open the window in local time, add --schedule-zone."]
     if command == "project set" and "customer" in values:
         return [
             "If the project has left a customer, that customer can still log in to the guests until you rebuild them: "

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import re
 import sys
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, cast
 
 from girginosvm.cli.commands import CliCommand, CommandField, Invocation
 from girginosvm.cli.errors import usage_error
@@ -20,6 +21,7 @@ from girginosvm.cli.parsing.command_parser import (
     usage_of,
 )
 from girginosvm.cli.parsing.field_values import converter, is_secret
+from girginosvm.core.parsing.durations import Scale, read_duration
 from girginosvm.core.parsing.options import empty_message
 
 
@@ -202,6 +204,17 @@ def _join_dashed_values(words: Sequence[str], parser: argparse.ArgumentParser) -
         else:
             joined.append(word)
     return joined
+
+
+def duration_warnings(invocation: Invocation) -> list[str]:
+    """Return a warning for each duration that may be meant otherwise. It comes before any question for confirmation."""
+    warnings = []
+    for field in invocation.command["fields"]:
+        if "duration" in field and (text := invocation.values.get(field["name"])):
+            with contextlib.suppress(ValueError):  # the node refuses it, or it is a word such as off
+                if warning := read_duration(text, cast(Scale, field["duration"])).warning:
+                    warnings.append(f"warning: --{field['flag']}: {warning.text}")
+    return warnings
 
 
 def rule_warnings(invocation: Invocation) -> list[str]:

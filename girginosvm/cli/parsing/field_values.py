@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from girginosvm.cli.commands import CommandField
 from girginosvm.cli.parsing import secret_input
+from girginosvm.core.parsing.durations import UnclearDuration, read_duration
 from girginosvm.core.parsing.text import NotText, decode_key_file, decode_text, parse_choice
-from girginosvm.core.parsing.units import GIB, MIB, parse_duration_s, parse_rate_mib_s, parse_size, parse_whole_number
+from girginosvm.core.parsing.units import GIB, MIB, parse_rate_mib_s, parse_size, parse_whole_number
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
 _MAX_GZIP_BYTES: Final = MIB
@@ -62,7 +63,7 @@ def _convert(field: CommandField, text: str) -> Any:
     if field.get("unit") == "MiB/s":
         return parse_rate_mib_s(text)
     if field.get("unit") == "seconds":
-        return parse_duration_s(text)
+        return read_duration(text).seconds
     if field_type == "int":
         return parse_whole_number(text.strip("% ") if field["name"].endswith("percent") else text)
     if (field["name"], field["flag"]) == ("rules", "rule"):
@@ -132,7 +133,9 @@ def parse_seconds(text: str) -> float:
     """Parse a duration such as ``30``, ``5m`` or ``1h30m``. A single number keeps its fraction: ``0.25``."""
     single = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}) ?([smh]?)", text.strip().lower())
     try:
-        seconds = float(single[1]) * parse_duration_s(f"1{single[2]}") if single else parse_duration_s(text)
+        seconds = float(single[1]) * read_duration(f"1{single[2]}").seconds if single else read_duration(text).seconds
+    except UnclearDuration as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
     except ValueError:
         seconds = -1
     if not 0 <= seconds < 1e9:

@@ -37,7 +37,10 @@ def _check_length(text: str) -> None:
 
 
 def parse_duration_s(text: str) -> int:
-    """Return the seconds of ``20s``, ``1.5h`` or ``1h30m``. A number alone means seconds. Raises ValueError."""
+    """Return the seconds of a duration in a command of the log: ``20``, ``1.5h`` or ``1h30m``. Raises ValueError.
+
+    Released commands depend on the result, so it never changes. ``durations.read_duration`` reads what people type.
+    """
     _check_length(text)
     folded = fold_case(text)
     folded += "s" if folded.isdecimal() else ""

@@ -23,6 +23,7 @@ from girginosvm.daemon.agent.leader_contact import LeaderContact
 from girginosvm.daemon.api import authentication
 from girginosvm.daemon.api.center_promotion import check_center_opened
 from girginosvm.daemon.api.consoles import Consoles
+from girginosvm.daemon.api.duration_fields import with_duration_warnings
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.image_downloads import download_image
 from girginosvm.daemon.api.new_vm_answers import NEW_VM_COMMANDS, with_summary
@@ -175,7 +176,7 @@ class ApiBackend:
             await check_center_opened(self._context.read, self._applied_index, result.value["node"])
         if isinstance(command, NEW_VM_COMMANDS):
             return await self._context.read(lambda reader: with_summary(reader, result))
-        return result
+        return with_duration_warnings(command, result)
 
     async def query(self, query: Query, actor: Actor, *, min_index: int, fresh: bool) -> Result:
         """See ``Backend.query``."""
@@ -185,7 +186,7 @@ class ApiBackend:
             await self._applied_index.wait_for(min_index, wait_s=_MIN_INDEX_WAIT_S)
         result = await self._executor.query(query, actor)
         if not isinstance(result.value, Operation | Operations):
-            return result
+            return with_duration_warnings(query, result)
         await self._progress.refresh(result.value, actor.reading_all())  # all users share what the nodes answer
         return msgspec.structs.replace(result, value=self._progress.add_to(result.value))
 
@@ -195,6 +196,7 @@ class ApiBackend:
 
         async def run() -> Result:
             result = await handler(request, caller, idempotency_key=idempotency_key, reason=reason)
+            result = with_duration_warnings(request, result)
             is_outdated = request.action.method == "GET" and await self._leader_contact.is_cut_off()
             return msgspec.structs.replace(result, is_outdated=True) if is_outdated else result
 

@@ -34,6 +34,7 @@ from girginosvm.daemon.api.command_fields import (
     reject_nul,
     without_repeats,
 )
+from girginosvm.daemon.api.duration_fields import with_stored_durations
 from girginosvm.daemon.api.name_resolver import NameResolver
 from girginosvm.daemon.api.project_rights.admission import admit, authorize_action
 from girginosvm.daemon.api.project_rights.change_limit import TeamChangeLimit
@@ -194,6 +195,7 @@ class Executor:
         original: Request,
     ) -> Result:
         reject_nul(command)
+        command = with_stored_durations(command)
         command.validate()
         digest = self._digest(original)
 
@@ -208,6 +210,7 @@ class Executor:
     async def query(self, query: Query, actor: Actor) -> Result:
         """Run a query on the local database, in one transaction. A streamed one returns JSON in the format gzip."""
         authorize_action(actor, type(query))
+        query = with_stored_durations(query)
         viewpoint = await self.viewpoint()
 
         def fetch(reader: Reader) -> Result:
@@ -231,6 +234,7 @@ class Executor:
     async def authorize_and_resolve(self, request: Request, actor: Actor) -> Any:
         """Authorize a request that the agent answers itself, and return it with ids in place of names."""
         authorize_action(actor, type(request))
+        request = with_stored_durations(request)
         resolved = await self._readers.read_inline(lambda reader: self._names.resolve_for(actor, request, reader))
         await self._team_limit.count(actor, resolved)
         return resolved

@@ -3,6 +3,7 @@ import { get, newKey, send } from "../../http.js";
 import { withinGrants } from "../../permissions.js";
 import { watch } from "../../store.js";
 import { h } from "../dom.js";
+import { showDurationWarnings } from "../operation_toast.js";
 import { commandText, withoutSecrets } from "./cli_and_rest.js";
 import { confirm } from "./dialog.js";
 import { form } from "./form.js";
@@ -55,7 +56,9 @@ export async function actionDialog({
     async action() {
       const values = readValues();
       await beforeSending?.(bodyOf(values));
-      done(await send(method, pathOf(values), bodyOf(values), newKey(), extraFields.why && values.why), values);
+      const answer = await send(method, pathOf(values), bodyOf(values), newKey(), extraFields.why && values.why);
+      showDurationWarnings(answer);
+      done(answer, values);
     },
     ...others,
   });

@@ -3,6 +3,7 @@ import { replaceKeepingFocus, section } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { proposedZone, zoneRequest } from "../../components/forms/schedule_zone.js";
 import { detail, line } from "../../components/lists/entry_lines.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { serverText } from "../../components/server_text.js";
@@ -22,15 +23,17 @@ async function chooseChannel() {
   const choices = answer.items.filter(({ kind }) => kind !== "heartbeat").map(({ name }) => [name, name]);
   if (!choices.length) return toast(t("report.needs-channel"), "attn");
   const overrides = { channel: named("report-channel", { choices }), at: named("report-at") };
-  keyedDialog("SetBackupReport", "report-send", {}, { formOptions: { preset: { channel: choices[0][0] }, overrides } });
+  const preset = { channel: choices[0][0], schedule_zone: proposedZone() };
+  const adjust = ({ schedule_zone: zone, ...values }) => ({ ...values, ...zoneRequest(zone) });
+  keyedDialog("SetBackupReport", "report-send", {}, { formOptions: { preset, overrides }, adjust });
 }
 
-function channelLine({ channel, at, next_at: nextAt }) {
+function channelLine({ channel, at, schedule_zone: zone, next_at: nextAt }) {
   const stop = () => keyedDialog("SetBackupReport", "report-stop", { name: channel }, { fixed: { channel, at: "off" } });
   return line(
     channel,
     "",
-    [detail(t("report.daily", { time: at }), t("schedule.next", { time: dateTime(nextAt) }))],
+    [detail(t("report.daily", { time: at, zone }), t("schedule.next", { time: dateTime(nextAt) }))],
     [changeButton(t("report-stop"), "channel.change", stop, channel)],
   );
 }

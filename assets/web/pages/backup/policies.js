@@ -10,6 +10,7 @@ import { toast } from "../../components/toast.js";
 import { get, send } from "../../http.js";
 import { dateTime, loadTexts, number, period, t } from "../../i18n.js";
 import { to } from "../../router.js";
+import { proposedZone, zoneRequest } from "../../components/forms/schedule_zone.js";
 import { timesText } from "../vm/schedule_times.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
@@ -24,7 +25,7 @@ const COUNTS = RULES.map((rule) => `keep_${rule}`);
 const FIELDS_BY_GROUP = {
   what: ["destination"],
   selection: ["selection"],
-  window: TIME_FIELDS,
+  window: [...TIME_FIELDS, "schedule_zone"],
   retention: [...COUNTS, "keep_within", "time_zone", "keep_deleted", "keep_inherited", "keep_utc_days"],
   copies: ["copy_to", "copy_keep"],
   "policy-runs": ["center", "window", "bandwidth_mib_s", "verify", "restore_test", "enabled"],
@@ -55,7 +56,7 @@ function formOf(policy, choices, times) {
   const overrides = {};
   for (const [group, names] of Object.entries(FIELDS_BY_GROUP))
     for (const name of names) {
-      const key = name === "destination" ? name : `policy-${name}`;
+      const key = ["destination", "schedule_zone"].includes(name) ? name : `policy-${name}`;
       overrides[name] = times.fields[name] ?? { "x-form": { label: key, hint: key, group }, default: policy[name] };
     }
   overrides.selection = selectorField(policy, { group: "selection", hasAll: true, accepts: (vm) => !vm.adopted });
@@ -65,7 +66,7 @@ function formOf(policy, choices, times) {
   const without = ["keep_inherited", "keep_utc_days"].filter((name) => !policy[name]);
   const only = ["name", ...Object.values(FIELDS_BY_GROUP).flat()];
   const groups = Object.keys(FIELDS_BY_GROUP).filter((group) => !FOLDED_GROUPS.includes(group));
-  const consequences = { ...times.consequences, destination: (_, values) => foldedText(values) };
+  const consequences = { destination: (_, values) => foldedText(values) };
   return { groups, folded: FOLDED_GROUPS, only, overrides, without, consequences, onChange: times.onChange };
 }
 
@@ -91,7 +92,9 @@ function withSelection(policy, { selection, ...changes }) {
 
 async function create(policies, choices, { destination = choices[0][0], isGuided = false }) {
   const sent = { ...NEW_POLICY, destination };
-  const policy = { ...EMPTY_POLICY, ...sent };
+  const policy = { ...EMPTY_POLICY, ...sent, schedule_zone: proposedZone(), time_zone: proposedZone() };
+  // With a zone for the schedule, the server would count the retention in it, whatever the form shows.
+  const zones = (zone) => zoneRequest(zone).schedule_zone && { schedule_zone: zone, time_zone: policy.time_zone };
   // The server would change the policy of that name.
   const isTaken = (name) => policies.some((other) => other.name === name);
   const times = windowTimes();
@@ -115,8 +118,14 @@ async function create(policies, choices, { destination = choices[0][0], isGuided
         },
       },
       // With a number of last backups, the server would not take the time that the form shows.
-      adjust: ({ run_now: _, ...changes }) =>
-        withSelection(policy, { ...sent, ...(changes.keep_last && { keep_within: policy.keep_within }), ...times.adjust(changes) }),
+      adjust: ({ run_now: _, schedule_zone: zone = policy.schedule_zone, ...changes }) =>
+        withSelection(policy, {
+          ...sent,
+          ...(policy.time_zone !== "UTC" && { time_zone: policy.time_zone }),
+          ...zones(zone),
+          ...(changes.keep_last && { keep_within: policy.keep_within }),
+          ...times.adjust(changes),
+        }),
       isReady: ({ name, cron }) => !isTaken(name) && Boolean(cron),
       done({ name }) {
         toast(t("policy-create.said"));
@@ -180,7 +189,7 @@ function policyFacts(policy) {
     parts("group.selection", selectionText(policy), policy.center && t("policy.center")),
     parts(
       "group.window",
-      timesText(policy) || [h("span", { class: "mono" }, policy.cron), " UTC"],
+      [timesText(policy) || h("span", { class: "mono" }, policy.cron), ` (${policy.schedule_zone})`],
       t("policy.window", { window: period(policy.window) }),
     ),
     parts("field.destination", policy.destination, policy.bandwidth_mib_s && `${number(policy.bandwidth_mib_s)} MiB/s`),

@@ -1,22 +1,16 @@
 // When the window of a backup policy opens, with the fields of a schedule: daily at a local time, for example.
 import { loadTexts, t } from "../../i18n.js";
-import { cronOf, REPEATS, timeZoneNote, weekdayChoices } from "../vm/schedule_times.js";
+import { cronOf, REPEATS, timesOf, weekdayChoices } from "../vm/schedule_times.js";
 
 await loadTexts("vm");
 
 export const TIME_FIELDS = ["repeat", "weekday", "time", "cron"];
 const NIGHTLY = { repeat: "daily", weekday: "0", time: "01:00", cron: "0 1 * * *" };
-const DAILY_OR_WEEKLY = /^(\d+) (\d+) \* \* (\*|[0-7])$/;
 
-/** The values of the fields for a cron expression, by the local time of its next run. */
+/** The values of the fields for a cron expression. "Hourly" stands only for the full hour. */
 function valuesOf(cron) {
-  const [, minute, hour, weekday] = DAILY_OR_WEEKLY.exec(cron) ?? [];
-  if (!hour) return { ...NIGHTLY, cron, repeat: cron === cronOf({ repeat: "hourly" }) ? "hourly" : "cron" };
-  const run = new Date();
-  run.setUTCHours(Number(hour), Number(minute));
-  while (run < Date.now() || (weekday !== "*" && run.getUTCDay() !== weekday % 7)) run.setUTCDate(run.getUTCDate() + 1);
-  const time = [run.getHours(), run.getMinutes()].map((part) => String(part).padStart(2, "0")).join(":");
-  return { repeat: weekday === "*" ? "daily" : "weekly", weekday: String(run.getDay()), time, cron };
+  const values = { ...NIGHTLY, repeat: "cron", ...timesOf(cron), cron };
+  return values.repeat === "hourly" && cron !== cronOf(values) ? { ...values, repeat: "cron" } : values;
 }
 
 /**
@@ -42,7 +36,6 @@ export function windowTimes(cron = "") {
   return {
     extraFields,
     fields: { ...extraFields, cron: field("cron", "cron") },
-    consequences: { time: (_, all) => timeZoneNote(all) },
     showFields,
     onChange(all) {
       values = all;

@@ -81,15 +81,16 @@ const isSnapshot = (schedule) => schedule.action === "snapshot";
 const hasFailed = (schedule) => BAD_RESULTS.includes(schedule.last_result);
 
 /** A daily time in words, and any other as its cron expression. */
-function timesText(cron) {
+function timesText(cron, zone) {
   const [, minute, hour] = /^(\d+) (\d+) \* \* \*$/.exec(cron) ?? [];
-  return hour ? t("across.daily", { time: `${hour.padStart(2, "0")}:${minute.padStart(2, "0")}` }) : cron;
+  const times = hour ? t("across.daily", { time: `${hour.padStart(2, "0")}:${minute.padStart(2, "0")}` }) : cron;
+  return `${times} (${zone})`;
 }
 
-const scheduleText = ({ action, cron, keep }) =>
+const scheduleText = ({ action, cron, keep, schedule_zone: zone }) =>
   action === "snapshot"
-    ? `${timesText(cron)} · ${t("schedule.keeps", { n: number(keep) })}`
-    : `${t(`scheduled.${action}`)}: ${timesText(cron)}`;
+    ? `${timesText(cron, zone)} · ${t("schedule.keeps", { n: number(keep) })}`
+    : `${t(`scheduled.${action}`)}: ${timesText(cron, zone)}`;
 
 const snapshotsText = (vm) => vm.schedules.filter(isSnapshot).map(scheduleText).join("; ");
 const othersText = (vm) => vm.schedules.filter((schedule) => !isSnapshot(schedule)).map(scheduleText).join("; ");

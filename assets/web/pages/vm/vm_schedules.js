@@ -1,13 +1,14 @@
 // The schedules of a VM.
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
+import { proposedZone, zoneRequest } from "../../components/forms/schedule_zone.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, findText, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { rowsOf } from "../../store.js";
 import { depthChoices } from "../ha/vm_drills.js";
-import { cronOf, REPEATS, timesText, timeZoneNote, weekdayChoices } from "./schedule_times.js";
+import { cronOf, REPEATS, timesText, weekdayChoices } from "./schedule_times.js";
 import { path } from "./vm_actions.js";
 import { changeButton, showFailure, vmDialog } from "./vm_dialog.js";
 
@@ -39,22 +40,23 @@ async function add(vm) {
   const hasStandby = rowsOf("protections").has(vm.id) && isAllowed("ha.change");
   const actions = hasStandby ? [...ACTIONS, "drill"] : ACTIONS;
   const preset = { action: "snapshot", repeat: "daily", weekday: "0", time: "03:00", cron: "0 3 * * *" };
+  preset.schedule_zone = proposedZone();
   await vmDialog(vm, "AddSchedule", "schedule-add", {
     extraFields: timeFields(),
     formOptions: {
       preset,
-      only: ["action", "repeat", "weekday", "time", "cron", "keep", ...(hasStandby ? ["depth"] : [])],
+      only: ["action", "repeat", "weekday", "time", "cron", "schedule_zone", "keep", ...(hasStandby ? ["depth"] : [])],
       overrides: {
         action: { choices: actions.map((action) => [action, t(`scheduled.${action}`)]), description: "" },
         keep: { default: 7, minimum: 1 },
         depth: { choices: depthChoices(vm), default: "check" },
       },
-      consequences: { time: (_, values) => timeZoneNote(values) },
       onChange: showFields,
     },
-    adjust: ({ action, keep, depth, ...times }) => ({
+    adjust: ({ action, keep, depth, schedule_zone: zone, ...times }) => ({
       action,
       cron: cronOf(times),
+      ...zoneRequest(zone),
       ...(keep && action === "snapshot" && { keep }),
       ...(depth && action === "drill" && { depth }),
     }),
@@ -88,9 +90,9 @@ function scheduleLine(schedule) {
       "div",
       { class: "grow" },
       h("b", { class: "strong" }, action),
-      times && ` · ${times}`,
+      times && ` · ${times} (${schedule.schedule_zone})`,
       " · ",
-      h("span", { class: times ? "muted" : "" }, h("span", { class: "mono" }, cron), " UTC"),
+      h("span", { class: times ? "muted" : "" }, h("span", { class: "mono" }, cron), !times && ` ${schedule.schedule_zone}`),
       keep > 0 && ` · ${t("schedule.keeps", { n: number(keep) })}`,
       h("p", { class: "muted" }, t("schedule.next", { time: dateTime(schedule.next_at) })),
       lastAt &&

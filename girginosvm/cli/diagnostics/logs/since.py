@@ -7,24 +7,11 @@ import re
 from datetime import datetime, time, timedelta
 from typing import Final
 
+from girginosvm.core.parsing.durations import UnclearDuration, read_duration
 from girginosvm.core.parsing.text import fold_case
 
 _EXAMPLES: Final = "examples: 1h ago, 90m, 2 days ago, yesterday, 14:30, 2026-05-18 14:30"
 _MAX_CHARACTERS: Final = 64
-_SECONDS: Final = {
-    name: seconds
-    for names, seconds in (
-        ("s sec secs second seconds", 1),
-        ("m min mins minute minutes", 60),
-        ("h hr hrs hour hours", 3600),
-        ("d day days", 86_400),
-        ("w week weeks", 7 * 86_400),
-        ("month months", 30 * 86_400),
-        ("y year years", 365 * 86_400),
-    )
-    for name in names.split()
-}
-_PART: Final = r"([0-9]{1,9}(?:[.,][0-9]{1,2})?) ?([a-z]+) ?"
 _CLOCK: Final = r"([0-9]{1,2}):([0-9]{2})(?::([0-9]{2}))?"
 _DAYS_BACK: Final = {"today": 0, "yesterday": 1}
 # Dates with slashes are left out: 05/06 is in May or in June.
@@ -36,8 +23,9 @@ def parse_since(text: str, now_s: float) -> float:
     words = " ".join(fold_case(text[: _MAX_CHARACTERS + 1]).split())
     since_s = None
     if len(text) <= _MAX_CHARACTERS:
+        ago_s = _duration_s(" ".join(text.split()))
         with contextlib.suppress(ValueError, OverflowError, OSError):
-            since_s = _parse(words, now_s)
+            since_s = _parse(words, now_s) if ago_s is None else now_s - ago_s
     if since_s is None:
         reason = "needs a unit" if words.removesuffix(" ago").isdecimal() else "is not a time"
         raise ValueError(f"{text[:_MAX_CHARACTERS]!r} {reason}; {_EXAMPLES}")
@@ -56,8 +44,6 @@ def _parse(words: str, now_s: float) -> float:
         return now_s
     if re.fullmatch(r"@[0-9]+", words):
         return int(words[1:])
-    if (duration_s := _duration_s(words)) is not None:
-        return now_s - duration_s
     if words and (match := re.fullmatch(rf"(today|yesterday)? ?(?:{_CLOCK})?", words)):
         day = datetime.fromtimestamp(now_s).astimezone().date() - timedelta(days=_DAYS_BACK.get(match[1], 0))
         hour, minute, second = (int(number or 0) for number in match.groups()[1:])
@@ -70,11 +56,11 @@ def _parse(words: str, now_s: float) -> float:
 
 def _duration_s(words: str) -> float | None:
     """Return the length of ``1h30m``, ``-2 days``, ``last hour`` or ``an hour ago``; None for other words."""
-    words = re.sub(r"^(?:last )?(?:an? |one )?(?=[a-z]+$)", "1 ", words.removeprefix("-").removesuffix("ago").strip())
-    words = words.removeprefix("last ")
-    if not re.fullmatch(f"(?:{_PART})+", words):
+    words = re.sub(r"(?i)^-? ?(?:last )?| ?ago$", "", words)  # keeps the case: 1M is not 1m
+    words = re.sub(r"(?i)^(?:an? |one )?(?=[a-z]+$)", "1 ", words)
+    try:
+        return None if words.isdecimal() else read_duration(words, "hours").seconds
+    except UnclearDuration:
+        raise
+    except ValueError:
         return None
-    parts = re.findall(_PART, words)
-    if any(unit not in _SECONDS for _, unit in parts):
-        return None
-    return sum(float(number.replace(",", ".")) * _SECONDS[unit] for number, unit in parts)

@@ -75,7 +75,8 @@ class SetSignInSettings(Command, frozen=True, kw_only=True):
     """
 
     session_length: Annotated[
-        Annotated[str, field("", max_length=20)] | None, field("How long a session lasts, from 10m to 24h.")
+        Annotated[str, field("", max_length=20)] | None,
+        field("How long a session lasts, from 10m to 24h.", duration="hours"),
     ] = None
     require_totp: Annotated[
         Annotated[tuple[Annotated[str, field("", max_length=20)], ...], field("", max_length=20)] | None,

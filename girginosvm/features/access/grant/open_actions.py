@@ -93,7 +93,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "SnapshotVms": Open("vms name memory note"),
     "RevertSnapshot": Open("memory"),
     "ListAllSchedules": Open("without"),
-    "AddSchedule": Open("what cron keep"),
+    "AddSchedule": Open("what cron keep schedule_zone"),
     "ListStartOrder": Open("vm"),
     "SetStartOrder": Open("ready delay_s timeout_s"),
     # Backups and exports

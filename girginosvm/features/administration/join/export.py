@@ -16,7 +16,7 @@ from girginosvm.features.administration.join.commands import JoinVm
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.network.firewall import service as firewalls
 from girginosvm.features.network.network.records import interfaces_of
-from girginosvm.features.vm.schedule.service import ImportedSchedule, schedules_of
+from girginosvm.features.vm.schedule.service import exported_schedules
 from girginosvm.features.vm.snapshot.service import ImportedSnapshot, hidden_snapshots, saved_processors, snapshots_of
 from girginosvm.features.vm.vm.desired_state import ImportedDisk, ImportedNic
 from girginosvm.features.vm.vm.options import VmOptions, get_options
@@ -99,7 +99,7 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         options=None if options == VmOptions() else options,
         pinning=find_pinning(reader, vm.id, vm.node),
         snapshots=msgspec.convert(snapshots_of(reader, vm.id), tuple[ImportedSnapshot, ...], from_attributes=True),
-        schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
+        schedules=exported_schedules(reader, vm.id),
         saved_processors=_by_processor(saved_processors(reader, vm.id)),
         hidden_snapshots=hidden_snapshots(reader, vm.id),
         rows=row_copies.rows_to_bring(reader, holdings, vm.id, decrypt),

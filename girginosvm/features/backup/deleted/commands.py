@@ -74,7 +74,11 @@ class SetDeletionRules(Command, frozen=True, kw_only=True):
     keep: Annotated[
         str,
         field(
-            "How long deleted backups are kept: 1h to 365d, or off.", flag="keep-for", former_flag="keep", max_length=40
+            "How long deleted backups are kept: 1h to 365d, or off.",
+            duration="days",
+            flag="keep-for",
+            former_flag="keep",
+            max_length=40,
         ),
     ] = ""
     admin_only: Annotated[

@@ -160,7 +160,7 @@ def _host(text: str) -> str:
 
 
 def _url(text: str) -> str:
-    url = _line(text)
+    url = re.sub(r"^(?:rest|s3):(?=https?://)", "", _line(text))  # as restic writes a repository
     wrong = ValueError(phrase("expected an address such as https://example.com/backups, without user and password"))
     try:
         parts = urlsplit(url if "://" in url else f"https://{url}")

@@ -25,12 +25,12 @@ from girginosvm.features.backup.policy.records import (
     find_policy,
 )
 from girginosvm.features.backup.policy.retention import Retention
-from girginosvm.features.backup.policy.time_zone import parse_zone
 from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.shared.restore_pause import restored_at_index
 from girginosvm.features.shared.selector import Match
+from girginosvm.features.shared.time_zone import stored_zone
 from girginosvm.features.vm.hardware.plan_service import get_plan
-from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
+from girginosvm.features.vm.schedule.cron import to_stored_form
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -80,11 +80,12 @@ def changed_policy(db: Reader | Tx, request: PolicyFields, now_ms: int, index: i
     settings = replace(settings, copy=copy)
     if old and request.keep_inherited is not False:
         settings = _with_inherited(db, old, destination, settings, index)
-    is_on_schedule = old is not None and old.settings.enabled and old.settings.cron == settings.cron
+    times = settings.cron, settings.schedule_zone
+    is_on_schedule = old and old.settings.enabled and (old.settings.cron, old.settings.schedule_zone) == times
     row = msgspec.structs.asdict(old) if old else _NEW_ROW | {"name": request.name, "created_index": index}
     row["destination"], row["settings_json"] = destination, msgspec.json.encode(settings).decode()
     if not is_on_schedule:
-        row["next_ms"] = _first_time_ms(settings.cron, now_ms)
+        row["next_ms"] = _first_time_ms(settings, now_ms)
     if request.keep_inherited is not None:
         row["inherited_index"] = restored_at_index(db) if request.keep_inherited else 0
     if old and (request.keep_inherited is not None or old.settings.keep_deleted_ms != settings.keep_deleted_ms):
@@ -139,6 +140,7 @@ def _check_new(db: Reader | Tx, request: PolicyFields) -> None:
 def _settings(db: Reader | Tx, request: PolicyFields, old: Policy | None) -> Settings:
     _check_interval(db, request.restore_test)
     before = old.settings if old else _defaults(db, _DEFAULTS, keeps_last=bool(request.keep_last))
+    schedule_zone = _zone("/schedule_zone", request.schedule_zone, before.schedule_zone)
     return Settings(
         selection=_selection(db, request, before.selection),
         cron=_stored_cron(request.cron) if request.cron else before.cron,
@@ -149,7 +151,8 @@ def _settings(db: Reader | Tx, request: PolicyFields, old: Policy | None) -> Set
         restore_test_ms=_restore_test_ms(request.restore_test) if request.restore_test else before.restore_test_ms,
         keep_deleted_ms=_keep_deleted_ms(request.keep_deleted) if request.keep_deleted else before.keep_deleted_ms,
         keep_utc_days=before.keep_utc_days if request.keep_utc_days is None else request.keep_utc_days,
-        time_zone=(_stored_zone(request.time_zone) or UNSET) if request.time_zone else before.time_zone,
+        time_zone=_zone("/time_zone", request.time_zone, before.time_zone if old else schedule_zone),
+        schedule_zone=schedule_zone,
         verify=before.verify if request.verify is None else request.verify or UNSET,
     )
 
@@ -223,13 +226,8 @@ def _stored_plans(db: Reader | Tx, names: tuple[str, ...], before: Selection) ->
     return tuple(sorted({name if name in (before.plans or ()) else get_plan(db, name).name for name in names})) or UNSET
 
 
-def _stored_zone(text: str) -> str:
-    """The preflight check has put the rule behind the name of each zone that it knows."""
-    try:
-        return "" if parse_zone(text).name == "UTC" else text
-    except ValueError:
-        detail = phrase("{value} is not a time zone that this node knows, such as Europe/Istanbul", value=repr(text))
-        raise _invalid("/time_zone", detail, "timedatectl list-timezones") from None
+def _zone(pointer: str, text: str, before: str | msgspec.UnsetType) -> str | msgspec.UnsetType:
+    return (stored_zone(pointer, text) or UNSET) if text else before
 
 
 def _keep_within_ms(text: str) -> int:
@@ -252,11 +250,11 @@ def _stored_cron(text: str) -> str:
         raise _unusable_cron(text, error) from error
 
 
-def _first_time_ms(cron: str, now_ms: int) -> int:
+def _first_time_ms(settings: Settings, now_ms: int) -> int:
     try:
-        return parse_cron(cron).next_after(now_ms)
+        return settings.times.next_after(now_ms)
     except ValueError as error:
-        raise _unusable_cron(cron, error) from error
+        raise _unusable_cron(settings.cron, error) from error
 
 
 def _seconds(text: str) -> int:

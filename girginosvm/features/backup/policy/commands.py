@@ -32,6 +32,7 @@ from girginosvm.state.versions import since
     examples=(
         'girginosvm backup policy set nightly --destination s3-prod --all --center --cron "0 1 * * *"',
         "girginosvm backup policy set shop-db --destination s3-prod --tag db --project shop --match all",
+        'girginosvm backup policy set nightly --cron "0 1 * * *" --schedule-zone America/Los_Angeles',
         "girginosvm backup policy set nightly --keep-daily 14 --window 4h --bandwidth 200",
         "girginosvm backup policy set nightly --keep-deleted 90d --dry-run",
         "girginosvm backup policy set nightly --keep-yearly 3 --time-zone Europe/Istanbul --verify",

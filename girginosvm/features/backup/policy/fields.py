@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 
 from girginosvm.core.action import Request
-from girginosvm.core.fields import Name, field
+from girginosvm.core.fields import SCHEDULE_ZONE_HELP, Name, field
 from girginosvm.features.shared.selector import MATCH_HELP, Match
 from girginosvm.features.vm.vm.new_hardware import Tag
 
@@ -46,9 +46,13 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     ] = None
     match: Annotated[Match | None, field(f"{MATCH_HELP} Default: any.", since=3)] = None
     center: Annotated[bool | None, field("Back up the center.")] = None
-    cron: Annotated[str, field("When the window opens, as in crontab; UTC. Default: 0 1 * * *", max_length=100)] = ""
+    cron: Annotated[str, field("When the window opens, as in crontab. Default: 0 1 * * *", max_length=100)] = ""
+    schedule_zone: Annotated[str, field(SCHEDULE_ZONE_HELP, max_length=200, since=3)] = ""
     window: Annotated[
-        str, field("How long backups may run and are tried again, from 1m to 7d. Default: 6h.", max_length=40)
+        str,
+        field(
+            "How long backups may run and are tried again, from 1m to 7d. Default: 6h.", duration="hours", max_length=40
+        ),
     ] = ""
     bandwidth_mib_s: Annotated[
         Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None,
@@ -71,6 +75,7 @@ class PolicyFields(Request, frozen=True, kw_only=True):
         field(
             "Keep all backups made within this time before the newest: 1h to 30d, or off. Default: 24h, "
             "or off with --keep-last.",
+            duration="days",
             max_length=40,
             since=2,
         ),
@@ -78,14 +83,19 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     time_zone: Annotated[
         str,
         field(
-            "Time zone in which the retention counts days, such as Europe/Istanbul. Default: UTC.",
+            "Time zone in which the retention counts days, such as Europe/Istanbul. Default: the "
+            "--schedule-zone of a new policy.",
             max_length=200,
             since=2,
         ),
     ] = ""
     keep_deleted: Annotated[
         str,
-        field("How long backups stay after their VM is deleted: 1d to 3650d, or forever (default).", max_length=40),
+        field(
+            "How long backups stay after their VM is deleted: 1d to 3650d, or forever (default).",
+            duration="days",
+            max_length=40,
+        ),
     ] = ""
     keep_inherited: Annotated[
         bool | None,
@@ -111,7 +121,12 @@ class PolicyFields(Request, frozen=True, kw_only=True):
     ] = ""
     copy: Annotated[bool | None, field("--no-copy ends the copying; the copies stay.", since=2)] = None
     restore_test: Annotated[
-        str, field("How often a backup of each VM is booted, from 1m to 365d, or off. Default: 30d.", max_length=40)
+        str,
+        field(
+            "How often a backup of each VM is booted, from 1m to 365d, or off. Default: 30d.",
+            duration="days",
+            max_length=40,
+        ),
     ] = ""
     enabled: Annotated[
         bool | None, field("Whether the policy runs; --no-enabled also cancels its running backups of VMs.")

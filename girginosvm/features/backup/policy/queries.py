@@ -17,6 +17,7 @@ from girginosvm.features.backup.policy.records import Policy, get_policy
 from girginosvm.features.shared import selector
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.selector import count_vms
+from girginosvm.features.shared.time_zone import zone_name
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -32,7 +33,7 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     ``keep_inherited``: it deletes no backup from before the last restore of the center, or none that a destination had
     before the policy got it.
     ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty.
-    ``selection`` says in words which VMs it selects."""
+    ``selection`` says in words which VMs it selects. ``schedule_zone``: the time zone of ``cron``."""
 
     name: str
     state: str
@@ -43,6 +44,7 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     vms: tuple[str, ...]
     center: bool
     cron: str
+    schedule_zone: str | msgspec.UnsetType = msgspec.UNSET
     window: str
     bandwidth_mib_s: int
     keep_last: int
@@ -131,10 +133,12 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
 
 
 def with_selection(db: Database, policy: Policy) -> BackupPolicy:
-    """Return a policy with how its conditions combine, and with its selection in words."""
+    """Return a policy with how its conditions combine, its selection in words, and the zone of its schedule."""
     chosen = policy.settings.selection.selector
-    words = selector.describe(db, chosen)
-    return msgspec.structs.replace(describe(db, policy), match=chosen.match, selection=words.text, selection_said=words)
+    words, zone = selector.describe(db, chosen), zone_name(policy.settings.schedule_zone or "")
+    return msgspec.structs.replace(
+        describe(db, policy), match=chosen.match, selection=words.text, selection_said=words, schedule_zone=zone
+    )
 
 
 def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:

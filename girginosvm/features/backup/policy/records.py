@@ -10,8 +10,9 @@ import msgspec
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.policy.retention import Retention
-from girginosvm.features.backup.policy.time_zone import TimeZone, parse_zone
 from girginosvm.features.shared.selector import Match, Selector
+from girginosvm.features.shared.time_zone import TimeZone, parse_zone
+from girginosvm.features.vm.schedule.cron import Cron, parse_cron
 from girginosvm.state.records import Database, Record
 
 RESOURCE: Final = "backup-policy"
@@ -74,6 +75,12 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     copy: CopySettings | msgspec.UnsetType = msgspec.UNSET
     # The log index at which the policy got its destination, as long as the backups that were there before are kept.
     arrival_index: int | msgspec.UnsetType = msgspec.UNSET
+    schedule_zone: str | msgspec.UnsetType = msgspec.UNSET  # of ``cron``, in the form of ``time_zone``
+
+    @property
+    def times(self) -> Cron:
+        """When the window opens."""
+        return parse_cron(self.cron, self.schedule_zone or "")
 
     @property
     def zone(self) -> TimeZone:

@@ -17,6 +17,7 @@ from girginosvm.features.backup.policy.records import Policy, all_policies
 from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, failing_policy_destinations, vm_states
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.selector import count_vms
+from girginosvm.features.shared.time_zone import zone_name
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -43,7 +44,7 @@ _COPIES: Final = """SELECT * FROM operation INDEXED BY operation_ended
 WHERE finished_at_ms > ? AND kind = 'backup.copy' AND problem_code <> 'cancelled' ORDER BY finished_at_ms, id"""
 _OWED: Final = "SELECT name FROM destination WHERE id IN (SELECT destination FROM copy_debt)"
 _ARCHIVES: Final = "SELECT count(*) FROM center_backup WHERE state = 'ready' AND destination <> '' AND taken_at_ms > ?"
-_CHANNELS: Final = """SELECT c.name AS channel, r.minute, r.next_ms FROM backup_report r
+_CHANNELS: Final = """SELECT c.name, r.* FROM backup_report r
 JOIN alert_channel c ON c.id = r.channel ORDER BY c.name"""
 
 State = Literal["ok", "warn"]
@@ -63,11 +64,12 @@ class BackupReportLine(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupReportChannel(msgspec.Struct, frozen=True, kw_only=True):
-    """An alert channel that gets the report each day, ``at`` this time in UTC."""
+    """An alert channel that gets the report each day, ``at`` this time in ``schedule_zone``."""
 
     channel: str
     at: str
     next_at: str
+    schedule_zone: str = "UTC"
 
 
 class BackupReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,9 +102,10 @@ class ShowBackupReport(Query, frozen=True, kw_only=True):
         now_ms = reader.log_time_ms
         channels = [
             BackupReportChannel(
-                channel=row["channel"],
+                channel=row["name"],
                 at="{:02}:{:02}".format(*divmod(row["minute"], 60)),
                 next_at=rfc3339(row["next_ms"]),
+                schedule_zone=zone_name(dict(row).get("zone", "")),
             )
             for row in reader.all(_CHANNELS)
         ]

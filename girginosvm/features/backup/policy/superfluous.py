@@ -11,7 +11,6 @@ from girginosvm.features.backup.policy import legacy
 from girginosvm.features.backup.policy.records import Policy, Settings
 from girginosvm.features.backup.policy.retention import Candidate, Dating, by_own_time, expired
 from girginosvm.features.shared.restore_pause import restored_at_ms
-from girginosvm.features.vm.schedule.cron import parse_cron
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -31,7 +30,7 @@ _ARCHIVES: Final = "policy = ? AND destination = ? AND state = 'ready'"
 @since(version=2, level=4, before=legacy.datings)
 def datings_of(db: Reader | Tx, settings: Settings) -> list[Dating]:
     """Count a backup for the day on which its window opened: across midnight, two nights would share a day."""
-    cron, zone = parse_cron(settings.cron), settings.zone
+    cron, zone = settings.times, settings.zone
 
     def by_window(taken_at_ms: int) -> int:
         return zone.local_ms(cron.opening_of_window(taken_at_ms, settings.window_ms))

@@ -7,7 +7,6 @@ from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import RESOURCE, Policy
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.features.vm.schedule.cron import parse_cron
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -25,7 +24,7 @@ def open_window(tx: Tx, policy: Policy, ends_ms: int) -> None:
 
 def open_due_window(tx: Tx, policy: Policy) -> None:
     """Open the window that is due, for the time that is left of it. All that are over get one event."""
-    cron, window_ms = parse_cron(policy.settings.cron), policy.settings.window_ms
+    cron, window_ms = policy.settings.times, policy.settings.window_ms
     if tx.log_time_ms < policy.next_ms + window_ms:
         open_window(tx, policy, policy.next_ms + window_ms)
         next_ms = cron.next_after(tx.log_time_ms)

@@ -69,10 +69,14 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
     pools: Pools = None
     left_out: LeftOut = None
     other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
-    scan: Annotated[str, field("How often the destination is scanned. Default: 1h.", max_length=40)] = ""
-    max_age: Annotated[str, field("How old the copy of a VM may be. Default: 36h.", max_length=40)] = ""
+    scan: Annotated[
+        str, field("How often the destination is scanned. Default: 1h.", duration="hours", max_length=40)
+    ] = ""
+    max_age: Annotated[str, field("How old the copy of a VM may be. Default: 36h.", duration="days", max_length=40)] = (
+        ""
+    )
     restore_test: Annotated[
-        str, field("How often a backup of each VM is booted, or off. Default: 30d.", max_length=40)
+        str, field("How often a backup of each VM is booted, or off. Default: 30d.", duration="days", max_length=40)
     ] = ""
     with_deleted: Annotated[bool | None, field(absent_vms.WITH_DELETED_HELP, since=2)] = None
 

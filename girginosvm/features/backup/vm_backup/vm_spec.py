@@ -13,7 +13,7 @@ from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.replication.replica.service import uses_replicas
 from girginosvm.features.shared.restore_pause import present_line
 from girginosvm.features.storage.pool.service import get_pool
-from girginosvm.features.vm.schedule.service import ImportedSchedule, schedules_of
+from girginosvm.features.vm.schedule.service import exported_schedules
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of, nics_of
 from girginosvm.state.reader import Reader
@@ -55,7 +55,7 @@ def load_spec(reader: Reader | Tx, vm: Vm) -> VmSpec:
         anti_affinity_soft=vm.anti_affinity_soft,
         firewall=firewall,
         plain_firewall=None if plain_firewall == firewall else plain_firewall,
-        schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
+        schedules=exported_schedules(reader, vm.id),
         settings=read_settings(reader, reader.holdings, "?", vm.id).get(vm.id, {}),
         was_on=vm.power == "on",
         line_s=present_line(reader),

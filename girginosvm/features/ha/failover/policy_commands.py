@@ -62,6 +62,7 @@ class ArmHa(Command, frozen=True, kw_only=True):
         field(
             "How long a host may be silent before it counts as failed: from 500ms to stale_after, or off to wait "
             "for stale_after. Initially 800ms. Without this option, the setting does not change.",
+            duration="seconds",
             max_length=32,
             since=2,
         ),
@@ -74,6 +75,7 @@ class ArmHa(Command, frozen=True, kw_only=True):
         field(
             "How long a standby node may be unreachable until its VMs get new copies on other nodes: from 1m to "
             "30d, or off. Initially 30m. Without this option, the setting does not change.",
+            duration="hours",
             max_length=32,
             since=2,
         ),

@@ -408,7 +408,14 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
     """The settings of the cluster, the number of protected VMs, and the failovers of a period."""
 
     window: Annotated[
-        str, field("The period up to now, such as 30m, 1h or 7d.", flag="last", former_flag="window", max_length=32)
+        str,
+        field(
+            "The period up to now, such as 30m, 1h or 7d.",
+            duration="hours",
+            flag="last",
+            former_flag="window",
+            max_length=32,
+        ),
     ] = "24h"
 
     def fetch(self, reader: Reader) -> responses.HaSummary:

@@ -24,7 +24,7 @@ from girginosvm.state.tx import Tx
 MAX_SILENCES: Final = 200
 MAX_SILENCE_S: Final = 90 * 86_400
 MAX_DELAY_S: Final = 30 * 86_400
-# ``parse_duration_s`` cannot learn these words: released commands refuse them, and their outcomes must stay.
+# Entries of release 0.4.0 and earlier can have these words. Today they are replaced before a command enters the log.
 _UNIT_WORD: Final = re.compile(r"(?<![a-z])(?:sec(?:ond)?|min(?:ute)?|hour|hr|day)s?(?![a-z])", re.IGNORECASE)
 # A release may change the rules, but not the outcome of a command. So a command has its own list of them.
 _LOAD_RULES: Final = frozenset(
@@ -101,7 +101,10 @@ class SilenceAlerts(Command, frozen=True, kw_only=True):
     """
 
     duration: Annotated[
-        str, field("How long, such as 2h; at most 90d.", flag="duration", former_flag="for", max_length=32)
+        str,
+        field(
+            "How long, such as 2h; at most 90d.", duration="hours", flag="duration", former_flag="for", max_length=32
+        ),
     ]
     rule: Annotated[str, field("Only the alerts of this rule.", resource="alert-rule", max_length=63)] = ""
     vm: Annotated[str, field("Only the alerts of this VM.", resource="vm", max_length=127)] = ""
@@ -195,7 +198,9 @@ class ChangeAlertRule(Command, frozen=True, kw_only=True):
 
     rule: Annotated[str, field("Name of the rule.", resource="alert-rule", min_length=1, max_length=63)]
     enabled: Annotated[bool | None, field("Whether the rule raises alerts.")] = None
-    delay: Annotated[str, field("How long the cause must last, such as 5m; at most 30d.", max_length=32)] = ""
+    delay: Annotated[
+        str, field("How long the cause must last, such as 5m; at most 30d.", duration="hours", max_length=32)
+    ] = ""
     severity: Annotated[Severity | None, field("Severity of its alerts.")] = None
     reset: Annotated[bool, field("Reset the rule to its defaults before the other options apply.")] = False
     threshold: Annotated[

@@ -43,6 +43,7 @@ MANIFEST: Final = Feature(
         "channel.removed": "alert channel {name} was removed",
         "channel.tested": "alert channel {name} was tested",
         "channel.report-set": "alert channel {name} gets the report on backups each day at {time} UTC",
+        "channel.report-set.local": "alert channel {name} gets the report on backups each day at {time} in {zone}",
         "channel.report-ended": "alert channel {name} no longer gets the report on backups",
         "channel.failed": "alert channel {name} does not work: {why}",
         "channel.recovered": "alert channel {name} works again",

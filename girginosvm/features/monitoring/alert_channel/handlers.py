@@ -19,6 +19,7 @@ from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.membership.votes import reported_voters
 from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.monitoring.alert_channel import records, requests
+from girginosvm.features.monitoring.alert_channel.backup_reports import SetBackupReport
 from girginosvm.features.monitoring.alert_channel.commands import StoreAlertChannel
 from girginosvm.features.monitoring.alert_channel.deliveries import ReportAlertChannel
 from girginosvm.features.monitoring.alert_channel.notification import Notification, describe_cluster
@@ -29,6 +30,7 @@ from girginosvm.features.monitoring.alert_channel.validation import SIGNING_PREF
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.shared.user_commands import propose_as_user
+from girginosvm.features.shared.zone_data import add_zone_rules
 from girginosvm.state.reader import Reader
 
 _CATCH_UP_S: Final = 4
@@ -145,5 +147,6 @@ HANDLERS: Final[dict[type, object]] = {
     requests.AddAlertChannel: add_channel,
     requests.SetAlertChannel: set_channel,
     requests.CheckAlertChannel: check_channel,
+    SetBackupReport: add_zone_rules,
     requests.SendTestMessage: send_test_message,
 }

@@ -126,7 +126,7 @@ class StoredDelivery(Record, frozen=True, kw_only=True):
 
 
 class ReportSchedule(Record, frozen=True, kw_only=True):
-    """When a channel gets the report on backups: at this ``minute`` of each day in UTC.
+    """When a channel gets the report on backups: at this ``minute`` of each day in ``zone``.
 
     ``reported_ms`` is the end of the time that its last report has covered, or 0.
     """
@@ -135,6 +135,7 @@ class ReportSchedule(Record, frozen=True, kw_only=True):
     minute: int
     next_ms: int
     reported_ms: int
+    zone: str = ""
 
 
 def find_report_schedule(db: Database, channel: str) -> ReportSchedule | None:

@@ -35,4 +35,5 @@ CREATE TABLE backup_report (
 """,
         level=4,
     ),
+    SchemaChange(3, "ALTER TABLE backup_report ADD COLUMN zone TEXT NOT NULL DEFAULT '';", level=5),
 )

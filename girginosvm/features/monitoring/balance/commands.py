@@ -11,11 +11,11 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.policy.time_zone import parse_zone
 from girginosvm.features.monitoring.balance.hours import normal_hours
 from girginosvm.features.monitoring.balance.moves import drop
 from girginosvm.features.monitoring.balance.records import Policy, load_policy, waiting_moves
 from girginosvm.features.monitoring.balance.responses import BalanceSettings, describe_settings
+from girginosvm.features.shared.time_zone import parse_zone
 from girginosvm.state.tx import Tx
 
 

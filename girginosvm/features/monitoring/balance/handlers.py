@@ -12,7 +12,6 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Conflict, Problem
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.policy.handlers import look_up
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.capabilities import PINNING_IS_USED
 from girginosvm.features.cluster.node.other_nodes import ask_node
@@ -31,6 +30,7 @@ from girginosvm.features.monitoring.balance.waits import reason_to_wait, require
 from girginosvm.features.monitoring.metrics.recent import recent_needs
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.user_commands import propose_as_user
+from girginosvm.features.shared.zone_data import look_up
 from girginosvm.state.reader import Reader
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from girginosvm.features.backup.policy.time_zone import parse_zone
+from girginosvm.features.shared.time_zone import parse_zone
 
 ALWAYS: Final = "always"
 _DAY_MIN: Final = 24 * 60

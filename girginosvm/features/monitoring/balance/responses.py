@@ -8,11 +8,11 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.policy.time_zone import parse_zone
 from girginosvm.features.monitoring.balance.figures import NodeFigures
 from girginosvm.features.monitoring.balance.hours import ALWAYS
 from girginosvm.features.monitoring.balance.plan_types import Plan, PlannedMove, Unsolved
 from girginosvm.features.monitoring.balance.records import Policy
+from girginosvm.features.shared.time_zone import parse_zone
 
 _MAX_STAYING: Final = 5
 MoveState = Literal["waiting", "moving", "done", "failed", "dropped", "ended"]

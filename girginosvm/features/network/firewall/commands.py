@@ -38,7 +38,10 @@ Rules = Annotated[
     field('A rule in JSON, such as {"protocol": "tcp", "ports": "22"}. They replace all rules.', flag="rule"),
 ]
 ConfirmWithin = Annotated[
-    str, field("Undo the change after this time, such as 2m, unless `fw confirm` is run.", max_length=32)
+    str,
+    field(
+        "Undo the change after this time, such as 2m, unless `fw confirm` is run.", duration="seconds", max_length=32
+    ),
 ]
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, Self
 
 import msgspec
 
+from girginosvm.core.access import Actor
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import field
@@ -22,6 +23,7 @@ from girginosvm.features.tenants.mail.records import Language
 from girginosvm.features.tenants.mail.responses import MailLanguages, MailStatus
 from girginosvm.features.tenants.tenant import service as users
 from girginosvm.features.tenants.tenant.records import get_user
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -29,6 +31,7 @@ LanguageChoice = Annotated[
     Literal["en", "tr", "default"],
     field("en: English; tr: Turkish; default: the customer's language, or else the provider's."),
 ]
+_NAMED_ADDRESS: Final = re.compile(r"[^<>@]*<([^<>]+)>\s*")
 _LOGIN: Final = re.compile(r"[A-Za-z0-9._-]{1,63}=[A-Za-z0-9._-]{1,32}")
 _Login = Annotated[str, field("", max_length=100)]
 
@@ -96,9 +99,17 @@ class ChangeMail(Command, frozen=True, kw_only=True):
         field("Login names for the e-mail about a new VM, each as IMAGE=NAME. Replaces the list.", separated=True),
     ] = None
 
+    def with_defaults(self, reader: Reader, actor: Actor) -> Self:
+        """Take the address out of `Name <address>`. The name in an e-mail is always that of the portal."""
+        return self._with_bare_sender()
+
+    def _with_bare_sender(self) -> Self:
+        named = _NAMED_ADDRESS.fullmatch(self.sender or "")
+        return msgspec.structs.replace(self, sender=named[1]) if named else self
+
     def validate(self) -> None:
         """Check all values."""
-        if not self._changes():
+        if not self._with_bare_sender()._changes():
             raise invalid("enabled", phrase("nothing to change: give at least one setting"))
 
     def apply(self, tx: Tx) -> MailStatus:

@@ -6,11 +6,12 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, Unavailable, field_error
-from girginosvm.core.fields import VmRef, field
+from girginosvm.core.fields import SCHEDULE_ZONE_HELP, VmRef, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.time_zone import stored_zone, zone_name
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.pause.records import find_pause
 from girginosvm.features.vm.schedule import legacy, service
@@ -34,6 +35,10 @@ def _invalid(pointer: str, detail: Message | str) -> Invalid:
     return Invalid("schedule-invalid", detail, errors=(field_error(pointer, detail),))
 
 
+def _times_text(cron: str, zone: str) -> str:
+    return f"{cron} ({zone_name(zone)})" if zone else cron
+
+
 @since(level=3, before=legacy.cron_as_written)
 def _stored_cron(tx: Tx, text: str) -> str:
     return to_stored_form(text)
@@ -52,20 +57,20 @@ def _record_author(tx: Tx, schedule: str) -> None:
     audit="add a schedule to VM {vm}",
     response=dict[str, str],
     status=201,
-    levels=(2, 3),
+    levels=(2, 3, 5),
     examples=(
-        'girginosvm vm schedule create web01 --action stop --cron "0 22 * * *"',
+        'girginosvm vm schedule create web01 --action stop --cron "0 22 * * *" --schedule-zone Europe/Berlin',
         'girginosvm vm schedule create web01 --action snapshot --cron "30 3 * * *" --keep-last 7',
         'girginosvm vm schedule create web01 --action drill --depth boot --cron "0 4 * * sun"',
     ),
 )
 class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"}):
-    """Times are in UTC. Each run happens once. A run that is more than 10 minutes late, for example after an outage, is
-    recorded as missed instead."""
+    """Times are in UTC, unless you give --schedule-zone. Each run happens once, even if the clocks skip or repeat its
+    time. A run that is more than 10 minutes late, for example after an outage, is recorded as missed instead."""
 
     vm: VmRef
     what: Annotated[Literal["start", "stop", "reboot", "snapshot", "drill"], field("What to do.")]
-    cron: Annotated[str, field("Minute, hour, day, month and weekday, as in crontab; UTC.", max_length=100)]
+    cron: Annotated[str, field("Minute, hour, day, month and weekday, as in crontab.", max_length=100)]
     keep: Annotated[
         int,
         field(
@@ -77,6 +82,7 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
         ),
     ] = 0
     depth: Annotated[Depth | None, field("What a drill does, as in `ha drill --run`; default: check.", since=2)] = None
+    schedule_zone: Annotated[str, field(SCHEDULE_ZONE_HELP, max_length=200, since=3)] = ""
 
     def needs_version(self) -> int:
         return 2 if self.what == "drill" else 1
@@ -102,15 +108,16 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
                 ),
             )
         keep = (self.keep or _DEFAULT_KEEP) if self.what == "snapshot" else 0
+        zone = stored_zone("/schedule_zone", self.schedule_zone)
         try:
-            schedule = service.ImportedSchedule(tx.new_id(), what, _stored_cron(tx, cron), keep)
+            schedule = service.ImportedSchedule(tx.new_id(), what, _stored_cron(tx, cron), keep, zone)
             next_ms = service.insert_schedule(tx, self.vm, schedule)
         except ValueError as error:
             raise _invalid(
                 "/cron", phrase("cannot use the cron expression {cron}: {reason}", cron=repr(cron), reason=error)
             ) from error
         _record_author(tx, schedule.id)
-        text = event_text("schedule.added", name=row.name, what=what, cron=schedule.cron)
+        text = event_text("schedule.added", name=row.name, what=what, cron=_times_text(schedule.cron, zone))
         tx.event("schedule.added", "vm", self.vm, text)
         return {"schedule": schedule.id, "next_at": rfc3339(next_ms)}
 
@@ -145,7 +152,8 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
         if row is None:
             raise NotFound("schedule-missing", phrase("there is no schedule {schedule}", schedule=self.schedule))
         tx.execute("DELETE FROM schedule WHERE id = ?", (self.schedule,))
-        text = event_text("schedule.removed", name=get_vm(tx, row.vm).name, what=row.action, cron=row.cron)
+        times = _times_text(row.cron, row.zone)
+        text = event_text("schedule.removed", name=get_vm(tx, row.vm).name, what=row.action, cron=times)
         tx.event("schedule.removed", "vm", row.vm, text)
         return {"schedule": self.schedule}
 
@@ -173,7 +181,7 @@ class RunSchedule(Command, frozen=True, kw_only=True):
             return {"result": "not-due"}
         if is_paused(tx):
             return {"result": "busy"}
-        vm, cron, due_ms = get_vm(tx, row.vm), parse_cron(row.cron), row.next_ms
+        vm, cron, due_ms = get_vm(tx, row.vm), parse_cron(row.cron, row.zone), row.next_ms
         names, result, operation = {"name": vm.name, "what": row.action}, "missed", ""
         if due_ms < tx.log_time_ms - MAX_DELAY_MS:  # one event for all that were missed
             tx.event("schedule.missed", "vm", vm.id, event_text("schedule.missed", time=rfc3339(due_ms), **names))

@@ -1,4 +1,4 @@
-"""Parses five-field cron expressions as in crontab(5), and finds their next time in UTC. Pure.
+"""Parses five-field cron expressions as in crontab(5), and finds their next time. Pure.
 
 No library is used: entries of the log depend on the result, so it must never change with an update.
 """
@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.shared.time_zone import TimeZone, parse_zone
 from girginosvm.features.shared.timestamps import calendar_day
 
 _MINUTE_MS: Final = 60_000
@@ -42,6 +43,7 @@ class Cron(NamedTuple):
     """A parsed cron expression, with the values that each field allows.
 
     ``needs_both`` says that both day and weekday must match. If neither field begins with ``*``, one is enough.
+    Each local time of ``zone`` counts once: a repeated one at its first occurrence, a skipped one when the clocks jump.
     """
 
     minutes: list[int]
@@ -50,9 +52,19 @@ class Cron(NamedTuple):
     months: list[int]
     weekdays: list[int]
     needs_both: bool
+    zone: TimeZone = TimeZone()
 
     def next_after(self, time_ms: int, *, years: int = _SEARCHED_YEARS) -> int:
         """Return the first matching minute after ``time_ms``. Raises ValueError if there is none."""
+        return self.zone.first_at_ms(self._next_local_ms(self.zone.reached_ms(time_ms), years))
+
+    def opening_of_window(self, time_ms: int, window_ms: int) -> int:
+        """Return the last matching minute, if that is less than ``window_ms`` before ``time_ms``, or else that time."""
+        local_ms = self._last_local_ms(self.zone.reached_ms(time_ms), window_ms + _DAY_MS)
+        opened_ms = time_ms if local_ms is None else self.zone.first_at_ms(local_ms)
+        return opened_ms if time_ms < opened_ms + window_ms else time_ms
+
+    def _next_local_ms(self, time_ms: int, years: int) -> int:
         for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms + (years * 366 + 1) * _DAY_MS, _DAY_MS):
             for hour in self.hours if self._matches(*calendar_day(midnight_ms)) else ():
                 for minute in self.minutes:
@@ -60,14 +72,13 @@ class Cron(NamedTuple):
                         return due_ms
         raise ValueError(phrase("no date matches it"))
 
-    def opening_of_window(self, time_ms: int, window_ms: int) -> int:
-        """Return the last matching minute, if that is less than ``window_ms`` before ``time_ms``, or else that time."""
-        for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms - window_ms - _DAY_MS, -_DAY_MS):
+    def _last_local_ms(self, time_ms: int, searched_ms: int) -> int | None:
+        for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms - searched_ms - _DAY_MS, -_DAY_MS):
             for hour in reversed(self.hours) if self._matches(*calendar_day(midnight_ms)) else ():
                 for minute in reversed(self.minutes) if midnight_ms + 60 * hour * _MINUTE_MS <= time_ms else ():
                     if (opened_ms := midnight_ms + (60 * hour + minute) * _MINUTE_MS) <= time_ms:
-                        return opened_ms if time_ms < opened_ms + window_ms else time_ms
-        return time_ms
+                        return opened_ms
+        return None
 
     def _matches(self, month: int, day: int, weekday: int) -> bool:
         if month not in self.months:
@@ -118,8 +129,8 @@ def _check_steps(word: str, name: Message, count: int) -> None:
         )
 
 
-def parse_cron(text: str) -> Cron:
-    """Parse a cron expression in its stored form. Raises ValueError with the reason if it is invalid."""
+def parse_cron(text: str, zone: str = "") -> Cron:
+    """Parse a cron expression and its zone in their stored forms. Raises ValueError with the reason."""
     text = text.strip().lower()
     words = _SHORT_FORMS.get(text, text).split()
     if len(words) != len(_FIELDS):
@@ -127,7 +138,8 @@ def parse_cron(text: str) -> Cron:
             phrase("it has {count} fields instead of five: minute, hour, day, month and weekday", count=len(words))
         )
     minutes, hours, days, months, weekdays = (_values(word, *field) for word, field in zip(words, _FIELDS, strict=True))
-    return Cron(minutes, hours, days, months, weekdays, words[2].startswith("*") or words[4].startswith("*"))
+    needs_both = words[2].startswith("*") or words[4].startswith("*")
+    return Cron(minutes, hours, days, months, weekdays, needs_both, parse_zone(zone))
 
 
 def _values(word: str, name: Message, lowest: int, highest: int, names: tuple[str, ...]) -> list[int]:

@@ -1,11 +1,18 @@
 """The manifest of the feature ``schedule``."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.vm.schedule import commands, queries, schema
 from girginosvm.features.vm.schedule.chore import SCHEDULES
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.shared.zone_data import add_zone_rules  # only the agent needs it
+
+    return {commands.AddSchedule: add_zone_rules}
+
 
 MANIFEST: Final = Feature(
     name="schedule",
@@ -18,6 +25,7 @@ MANIFEST: Final = Feature(
         commands.RemoveSchedule,
         commands.RunSchedule,
     ),
+    handlers=_handlers,
     schema=schema.CHANGES,
     holdings=(
         Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND, backup=BY_COMMAND, customer_change=Delete()),

@@ -1,14 +1,25 @@
-"""What commands of schedules do before feature level 3."""
+"""What commands of schedules do at lower feature levels."""
 
 from __future__ import annotations
 
 from girginosvm.features.vm.schedule.cron import Cron
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 
 def cron_as_written(tx: Tx, text: str) -> str:
     """Accept neither `@midnight`, `@yearly` nor full names, and any step."""
     return text
+
+
+def without_zone(tx: Tx, zone: str) -> str:
+    """Run every schedule in UTC: its row has no column for a zone."""
+    return ""
+
+
+def no_zone_column(reader: Reader) -> str:
+    """Return the SQL for the name of the only zone."""
+    return "'UTC'"
 
 
 def next_run_within_eight_years(tx: Tx, cron: Cron, after_ms: int) -> int:

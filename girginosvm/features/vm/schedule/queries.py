@@ -7,22 +7,27 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.features.shared.answers import to_answer
+from girginosvm.features.shared.time_zone import zone_name
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.schedule import legacy
 from girginosvm.features.vm.schedule.records import StoredSchedule
 from girginosvm.features.vm.schedule.service import schedules_of
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 # A VM without a schedule has one row, with its own ID. The parameter is the action that `--without` names.
 _OF_ALL_VMS: Final = """SELECT ifnull(s.id, vm.id) AS id, ifnull(s.created_index, vm.created_index) AS created_index,
   vm.id AS vm_id, vm.name AS vm, vm.project, ifnull(s.id, '') AS schedule, s.next_ms, nullif(s.last_ms, 0) AS last_ms,
   ifnull(substr(s.what, 1, instr(s.what || ' ', ' ') - 1), '') AS action,
   ifnull(substr(s.what, instr(s.what || ' ', ' ') + 1), '') AS depth, ifnull(s.cron, '') AS cron,
+  iif(s.id IS NULL, '', {zone}) AS schedule_zone,
   ifnull(s.keep, 0) AS keep, coalesce((SELECT state FROM operation WHERE id = s.operation), s.result, '') AS last_result
   FROM vm LEFT JOIN schedule s ON s.vm = vm.id AND ?1 = ''
   WHERE ?1 = '' OR NOT EXISTS (SELECT 1 FROM schedule o WHERE o.vm = vm.id AND o.what || ' ' LIKE ?1 || ' %')"""
 _COLUMNS: Final = {name: name for name in ("project", "action", "depth", "cron", "keep", "last_result")} | {
     "id": "schedule",
+    "schedule_zone": "schedule_zone",
     "vm": "vm",
     "vm_id": "vm_id",
     "next_at": "next_ms",
@@ -33,11 +38,13 @@ _COLUMNS: Final = {name: name for name in ("project", "action", "depth", "cron",
 class Schedule(msgspec.Struct, frozen=True, kw_only=True):
     """``last_result``: `running`, `done`, `failed`, `refused`, `missed`, `skipped` (there was nothing to do), or empty.
     The history of the VM has the reason. ``created_by``: the user or token that has added it; empty if it is older
-    than release 0.3.0, or has come with a node that joined. ``depth`` is that of a drill."""
+    than release 0.3.0, or has come with a node that joined. ``depth`` is that of a drill.
+    ``schedule_zone``: the time zone of ``cron``."""
 
     id: str
     action: str
     cron: str
+    schedule_zone: str = "UTC"
     keep: int
     next_at: str
     last_at: str | None
@@ -62,6 +69,7 @@ class ScheduleOfVm(msgspec.Struct, frozen=True, kw_only=True):
     action: str
     depth: str
     cron: str
+    schedule_zone: str = "UTC"
     keep: int
     next_at: str | None
     last_at: str | None
@@ -81,6 +89,11 @@ def find_id(reader: Reader, text: str) -> str | None:
     return text if reader.one("SELECT 1 FROM schedule WHERE id = ?", (text,)) else None
 
 
+@since(level=5, before=legacy.no_zone_column)
+def _zone_name_sql(reader: Reader) -> str:
+    return "iif(s.zone = '', 'UTC', substr(s.zone, 1, instr(s.zone, ' ') - 1))"
+
+
 def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
     state = reader.value("SELECT state FROM operation WHERE id = ?", (row.operation,))
     return Schedule(
@@ -88,6 +101,7 @@ def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
         action=row.action.partition(" ")[0],
         depth=row.depth or "",
         cron=row.cron,
+        schedule_zone=zone_name(row.zone),
         keep=row.keep,
         next_at=rfc3339(row.next_ms),
         last_at=rfc3339(row.last_ms) if row.last_ms else None,
@@ -133,8 +147,9 @@ class ListAllSchedules(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> SchedulesOfVms:
         request = msgspec.structs.replace(self, sort=self.sort or "vm")
+        sql = _OF_ALL_VMS.format(zone=_zone_name_sql(reader))
         rows, cursor = fetch_page(
-            reader, _OF_ALL_VMS, _COLUMNS, request, indexed_fields=frozenset({"vm"}), sql_params=(self.without or "",)
+            reader, sql, _COLUMNS, request, indexed_fields=frozenset({"vm"}), sql_params=(self.without or "",)
         )
         items = [to_answer(ScheduleOfVm, row, id=row["schedule"]) for row in rows]
         return SchedulesOfVms(items, cursor, reader.applied_index)

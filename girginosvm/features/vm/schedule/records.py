@@ -22,6 +22,7 @@ class StoredSchedule(Record, frozen=True, kw_only=True, rename={"action": "what"
     result: str
     operation: str
     created_by: str = ""
+    zone: str = ""  # of ``cron``, as ``parse_zone`` takes it
 
     @property
     def depth(self) -> Depth | None:

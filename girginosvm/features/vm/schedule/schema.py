@@ -21,4 +21,5 @@ END;
         level=2,
     ),
     SchemaChange(2, "ALTER TABLE schedule ADD COLUMN created_by TEXT NOT NULL DEFAULT '';", level=3),
+    SchemaChange(3, "ALTER TABLE schedule ADD COLUMN zone TEXT NOT NULL DEFAULT '';", level=5),
 )

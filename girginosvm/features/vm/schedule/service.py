@@ -19,11 +19,23 @@ class ImportedSchedule(msgspec.Struct, frozen=True):
     what: str
     cron: str
     keep: int
+    zone: str | msgspec.UnsetType = msgspec.UNSET  # unset: UTC
 
 
 def schedules_of(db: Reader | Tx, vm: str) -> list[StoredSchedule]:
     """Return the schedules of a VM, the oldest first."""
     return db.load(StoredSchedule, "SELECT * FROM schedule WHERE vm = ? ORDER BY created_index, id", (vm,))
+
+
+def exported_schedules(db: Reader | Tx, vm: str) -> tuple[ImportedSchedule, ...]:
+    """Return the schedules of a VM for its backup, or for another cluster."""
+    rows = schedules_of(db, vm)
+    return tuple(ImportedSchedule(row.id, row.action, row.cron, row.keep, row.zone or msgspec.UNSET) for row in rows)
+
+
+@since(level=5, before=legacy.without_zone)
+def _usable_zone(tx: Tx, zone: str) -> str:
+    return zone
 
 
 @since(level=3, before=legacy.next_run_within_eight_years)
@@ -34,7 +46,9 @@ def next_run_ms(tx: Tx, cron: Cron, after_ms: int) -> int:
 
 def insert_schedule(tx: Tx, vm: str, schedule: ImportedSchedule) -> int:
     """Insert a schedule, and return the time of its first run."""
-    next_ms = next_run_ms(tx, parse_cron(schedule.cron), tx.log_time_ms)
     columns = msgspec.structs.asdict(schedule)
+    if zone := _usable_zone(tx, columns.pop("zone") or ""):
+        columns["zone"] = zone
+    next_ms = next_run_ms(tx, parse_cron(schedule.cron, zone), tx.log_time_ms)
     tx.insert("schedule", created_index=tx.index, vm=vm, next_ms=next_ms, last_ms=0, result="", operation="", **columns)
     return next_ms

@@ -192,7 +192,10 @@ class DestroyVm(Command, frozen=True, kw_only=True):
     purge: Annotated[bool, field("Also delete the disks, with all data on them.")] = False
     force: Annotated[bool, field("Delete the VM even if it is running. It is powered off first.")] = False
     purge_after: Annotated[
-        str, field("Keep the disks for this long, such as 7d, and delete them then.", max_length=32, since=3)
+        str,
+        field(
+            "Keep the disks for this long, such as 7d, and delete them then.", duration="days", max_length=32, since=3
+        ),
     ] = ""
 
     def validate(self) -> None:

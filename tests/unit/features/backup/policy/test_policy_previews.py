@@ -11,8 +11,8 @@ import pytest
 from girginosvm.core.errors import Invalid
 from girginosvm.features.backup.copies.commands import CopyBackups
 from girginosvm.features.backup.policy.commands import RemoveBackupPolicy, SetBackupPolicy
-from girginosvm.features.backup.policy.handlers import look_up
 from girginosvm.features.backup.policy.preview import BackupPolicyPreview, PreviewBackupPolicy, preview_change
+from girginosvm.features.shared.zone_data import look_up
 from tests.support.feature_engine import NODE
 from tests.support.policy_cluster import PolicyCluster
 from tests.unit.features.backup.policy.test_kept_backups import restore_center

@@ -11,12 +11,12 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import Invalid
-from girginosvm.features.backup.policy import handlers
 from girginosvm.features.backup.policy.commands import RunBackupPolicy
-from girginosvm.features.backup.policy.handlers import look_up
 from girginosvm.features.backup.policy.queries import ShowBackupPolicy
 from girginosvm.features.backup.policy.retention import Retention, expired
-from girginosvm.features.backup.policy.time_zone import parse_zone
+from girginosvm.features.shared import zone_data
+from girginosvm.features.shared.time_zone import parse_zone
+from girginosvm.features.shared.zone_data import look_up
 from tests.support.feature_engine import Engine
 from tests.support.policy_cluster import DAY_MS, HOUR_MS, PolicyCluster
 from tests.unit.features.backup.policy.test_retention import at, history
@@ -76,7 +76,7 @@ def test_text_that_is_no_zone_is_refused(cluster: PolicyCluster, text: str):
 def test_day_ends_in_the_zone_also_on_a_node_without_time_zone_data(cluster, monkeypatch, tmp_path, zone, count):
     cluster.create_vm("web")
     found = look_up(zone)
-    monkeypatch.setattr(handlers, "ZONE_DATA", tmp_path)
+    monkeypatch.setattr(zone_data, "ZONE_DATA", tmp_path)
     cluster.set(all_vms=True, cron="0 20,22 * * *", window="1h", keep_daily=5, keep_within="off", time_zone=found)
     cluster.set(center=True)
     assert cluster.value("SELECT next_ms FROM backup_policy") % DAY_MS == 20 * HOUR_MS

@@ -1,4 +1,4 @@
-"""The time zone in which a policy counts days, as a rule that needs no time zone data. Pure.
+"""A time zone as a rule that needs no time zone data. Pure.
 
 Nodes can have different time zone data. So the node that gets a request looks the zone up, and the log has its name and
 its rule: the POSIX form that ends each file of the time zone database (RFC 8536, 3.3), as in
@@ -10,6 +10,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.timestamps import calendar_day, calendar_year, first_of_month_ms
 
 _HOUR_MS: Final = 3_600_000
@@ -52,6 +54,38 @@ class TimeZone(NamedTuple):
     def local_ms(self, at_ms: int) -> int:
         """Return the time at which clocks in UTC show what those of this zone show at ``at_ms``."""
         return at_ms + self.offset_ms(at_ms)
+
+    def reached_ms(self, at_ms: int) -> int:
+        """Return the latest local time that the clocks have shown so far. It stands still while an hour is repeated."""
+        shown = (time_ms - 1 + change.offset_before_ms for time_ms, change in self._near(at_ms) if time_ms <= at_ms)
+        return max((self.local_ms(at_ms), *shown))
+
+    def first_at_ms(self, local_ms: int) -> int:
+        """Return when the clocks first show a local time, or else when they skip it."""
+        offsets = {self.standard_ms, *(change.offset_after_ms for change in self.changes)}
+        candidates = (*(local_ms - offset for offset in offsets), *(time_ms for time_ms, _ in self._near(local_ms)))
+        return min(time_ms for time_ms in candidates if self.local_ms(time_ms) >= local_ms)
+
+    def _near(self, at_ms: int) -> list[tuple[int, _Change]]:
+        """Return the changes within two days of a time, each with its own time."""
+        year = calendar_year(at_ms)
+        times = ((change.at_ms(each), change) for change in self.changes for each in (year - 1, year, year + 1))
+        return [(time_ms, change) for time_ms, change in times if abs(time_ms - at_ms) < 2 * _DAY_MS]
+
+
+def zone_name(text: str) -> str:
+    """Return the name of a stored zone."""
+    return text.partition(" ")[0] or "UTC"
+
+
+def stored_zone(pointer: str, text: str) -> str:
+    """Return the zone in a field of a command as it is stored: empty for UTC. Raises Invalid if it has no rule."""
+    try:
+        return "" if parse_zone(text).name == "UTC" else text
+    except ValueError:
+        detail = phrase("{value} is not a time zone that this node knows, such as Europe/Istanbul", value=repr(text))
+        errors = (field_error(pointer, detail),)
+        raise Invalid("body-invalid", detail, hint="timedatectl list-timezones", errors=errors) from None
 
 
 def parse_zone(text: str) -> TimeZone:

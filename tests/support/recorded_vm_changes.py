@@ -178,7 +178,8 @@ def _record_schedules(log: LogRecorder, vm: str) -> None:
     log.advance_time(3_600_000)
     assert log.run(run)["result"] == "missed"
     log.run(RemoveSchedule(schedule=schedule))
-    reboot = log.run(AddSchedule(vm=vm, what="reboot", cron="* * * * *"))["schedule"]
+    zone = "Europe/Berlin CET-1CEST,M3.5.0,M10.5.0/3" if log.engine.reader.level >= 5 else ""
+    reboot = log.run(AddSchedule(vm=vm, what="reboot", cron="* * * * *", schedule_zone=zone))["schedule"]
     log.advance_time(60_000)
     assert log.run(RunSchedule(schedule=reboot, node=NODE))["result"] == "done"
 

@@ -13,6 +13,9 @@ TERMINAL_ONLY: Final = {
     "vm import list": ("expected_pause_s",),
     "node list": ("cpu_percent", *_WAITS),
     "alert rule list": ("threshold_percent", "tag"),
+    "schedule list": ("schedule_zone",),
+    "schedule list --all": ("schedule_zone",),
+    "backup policy list": ("schedule_zone",),
     "plan list": ("nested", "defaults"),
 }
 _HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")

@@ -9,10 +9,12 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.policy.records import Policy
 from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies
 from girginosvm.features.network.firewall.effective_rules import EffectiveRules
 from girginosvm.features.network.firewall.rules import PRESETS, FirewallPolicy
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
+from girginosvm.features.shared.time_zone import zone_name
 from girginosvm.features.shared.vm_summary import BackupSchedule, VmSummary
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -68,7 +70,7 @@ def summarize(
         *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
         phrase("on network {networks}", networks=" + ".join(networks)) if networks else phrase("on no managed network"),
         _protection(db) if is_protected else _PROTECTION_FOLLOWS if protect else phrase("not protected"),
-        _BACKUPS[schedule_of(policies)],
+        _backups(policies),
         _FIREWALLS[preset] if accepts else phrase("accepts no incoming connection"),
     ]
     sentence = _sentence(parts)
@@ -112,4 +114,13 @@ def accepts_connections(db: Reader, policy: FirewallPolicy, project: str) -> boo
         rule.action == "accept"
         for rule in rules
         if rule.direction == "in" and (rule.action == "accept" or (rule.protocol == "any" and not rule.remote))
+    )
+
+
+def _backups(policies: list[Policy]) -> Message:
+    """Say how often the VM is backed up, with the time zone if the policy runs in local time."""
+    schedule = schedule_of(policies)
+    zone = next((each.settings.schedule_zone for each in policies if schedule_of([each]) == schedule), "")
+    return (
+        phrase("{backups} ({zone})", backups=_BACKUPS[schedule], zone=zone_name(zone)) if zone else _BACKUPS[schedule]
     )

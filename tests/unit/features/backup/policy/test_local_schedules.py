@@ -11,6 +11,8 @@ import pytest
 
 from girginosvm.core.errors import Invalid
 from girginosvm.features.backup.policy.queries import ShowBackupPolicy
+from girginosvm.features.backup.policy.records import all_policies
+from girginosvm.features.backup.vm_summary.sentence import _backups
 from girginosvm.features.monitoring.alert_channel.backup_reports import _next_ms
 from girginosvm.features.shared.timestamps import parse_time_ms
 from girginosvm.features.shared.zone_data import look_up
@@ -75,6 +77,11 @@ def test_only_the_zone_of_the_schedule_moves_the_window(cluster: PolicyCluster):
 def test_new_policy_counts_days_in_the_zone_of_its_schedule(cluster: PolicyCluster):
     cluster.set(all_vms=True, schedule_zone=TOKYO)
     assert ShowBackupPolicy(policy="nightly").fetch(cluster.engine.reader).time_zone == "Asia/Tokyo"
+
+
+def test_sentence_about_a_new_vm_names_the_zone(cluster: PolicyCluster):
+    cluster.set(all_vms=True, schedule_zone=TOKYO)
+    assert _backups(all_policies(cluster.engine.reader)).text == "backed up nightly (Asia/Tokyo)"
 
 
 def test_schedule_keeps_its_zone_after_a_run_and_in_a_backup(cluster: PolicyCluster):

@@ -53,6 +53,11 @@ async def test_nothing_but_a_test_is_sent_while_mail_is_off(cloud: MailCluster) 
     cloud.expect_refusal("mail-channel-needed", ChangeMail(enabled=True))
 
 
+async def test_sender_can_be_given_with_a_name(cloud: MailCluster) -> None:
+    await cloud.portal.as_operator(ChangeMail(sender='"Acme, Inc." <billing@example.net>'))
+    assert ShowMail().fetch(cloud.engine.reader).sender == "billing@example.net"
+
+
 async def test_mails_wait_for_a_server_that_is_away_and_outdated_ones_are_dropped(cloud: MailCluster) -> None:
     suspend_both(cloud)
     with pytest.MonkeyPatch.context() as patch:

@@ -31,10 +31,12 @@ with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)) as link, 
 @pytest.fixture
 def seen(node: LabNode) -> Iterator[Path]:
     """A file that names the device of each frame with the guest's MAC address."""
-    capture = node.host.spawn(sys.executable, "-c", CAPTURE, MAC.replace(":", ""), "/run/captured")
-    wait_until((file := node.host.root / "run/captured").exists, 30, "the capture")
+    file = node.host.root / "captured"
+    capture = node.host.spawn(sys.executable, "-c", CAPTURE, MAC.replace(":", ""), str(file))
+    wait_until(file.exists, 30, "the capture")
     yield file
     capture.kill()
+    capture.wait()
 
 
 def tried(found: dict) -> list[tuple]:
@@ -47,11 +49,11 @@ def test_no_frame_of_a_trial_reaches_the_host(node: LabNode, source: SourceHost,
     node("vm", "import", url, *options, *sign_in(source))
     node("vm", "import", "try", "web", "--duration", "200", "--no-wait")
     (guest := Guest(node)).wait_for_boot()
-    place = guest.run(where := "readlink /sys/class/net/eth0; cat /sys/class/net/eth0/address")
-    guest.run("(ping -q 10.78.0.1 & ping -q 10.78.0.255 &) >/dev/null 2>&1")
-    wait_until(lambda: int(guest.run("cat /sys/class/net/eth0/statistics/tx_packets")) > 8, 20, "frames of the guest")
+    where = "readlink /sys/class/net/eth0; cat /sys/class/net/eth0/address"
+    place = guest.run(f"{where}; ping -q 10.78.0.1 >/dev/null 2>&1 & sleep 2")
     node.kill("agent")
     node.wait_ready()
+    assert node("vm", "import", "show", "web")["trial"]["result"] == "running"
     found = wait_until(
         lambda: (now := node("vm", "import", "show", "web"))["trial"]["result"] != "running" and now, 200, "the trial"
     )

@@ -17,6 +17,7 @@ from tests.support.lab.serial_guest import Guest
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 disk, node, source = test_imports.disk, test_host_import.node, test_host_import.source
 BOOT_S = 240
+ISOLATION_FAILPOINTS = ("agent/guest_probes.probe_isolated:before", "agent/guest_probes.probe_isolated:after")
 # Listens on all devices of the host: bridges, taps, the uplink and the loopback.
 CAPTURE = """
 import socket, sys
@@ -43,7 +44,10 @@ def tried(found: dict) -> list[tuple]:
     return [(each["result"], each["answered"], each["has_ssh"]) for each in found["trial_interfaces"]]
 
 
-def test_no_frame_of_a_trial_reaches_the_host(node: LabNode, source: SourceHost, disk: Path, seen: Path) -> None:
+@pytest.mark.parametrize("point", ISOLATION_FAILPOINTS)
+def test_no_frame_of_a_trial_reaches_the_host_despite_a_killed_agent(
+    node: LabNode, source: SourceHost, disk: Path, seen: Path, point: str
+) -> None:
     url = source.add_proxmox_vm(100, disk, config=f"cores: 2\nipconfig0: ip={ADDRESS}/24,gw=10.78.0.1")
     options = ("--name", "web", "--map-network", "vmbr0=lab", "--no-keep-interface-names")
     node("vm", "import", url, *options, *sign_in(source))
@@ -51,7 +55,9 @@ def test_no_frame_of_a_trial_reaches_the_host(node: LabNode, source: SourceHost,
     (guest := Guest(node)).wait_for_boot()
     where = "readlink /sys/class/net/eth0; cat /sys/class/net/eth0/address"
     place = guest.run(f"{where}; ping -q 10.78.0.1 >/dev/null 2>&1 & sleep 2")
-    node.kill("agent")
+    assert seen.read_text() == ""
+    (fuse := node.host.root / "fuse").write_text(point)
+    wait_until(lambda: not fuse.exists(), 10, "the kill")
     node.wait_ready()
     assert node("vm", "import", "show", "web")["trial"]["result"] == "running"
     found = wait_until(

@@ -24,6 +24,7 @@ from tests.drivers.test_frozen_exports import FREEZE_FAILPOINTS
 from tests.drivers.test_host_network_changes import JOURNAL_FAILPOINTS
 from tests.drivers.test_package_upgrades import PACKAGE_FAILPOINTS
 from tests.e2e.test_host_import import BOOT_ENTRY_FAILPOINTS
+from tests.e2e.test_import_networks import ISOLATION_FAILPOINTS
 from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
 from tests.integration.test_backup_copies import BACKUP_COPY_FAILPOINT
@@ -119,6 +120,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *OFFER_FAILPOINTS,
         *FIRMWARE_FAILPOINTS,
         *BOOT_ENTRY_FAILPOINTS,
+        *ISOLATION_FAILPOINTS,
         *WARM_STANDBY_FAILPOINTS,
         *PROBE_FAILPOINTS,
         *START_ORDER_FAILPOINTS,

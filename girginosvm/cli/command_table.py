@@ -7560,6 +7560,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'pools', 'help': "STORAGE=POOL: put the disks of the source's storage or datastore STORAGE into POOL.", 'flag': 'map-pool', 'type': 'list', 'item': 'str'},
             {'name': 'firewall', 'help': 'Preset of the firewall; auto: the default preset, or else the preset of the network.', 'flag': 'firewall', 'type': 'str', 'choices': ['auto', 'db', 'locked', 'open', 'ssh-only', 'web'], 'default': 'auto'},
             {'name': 'protect', 'help': 'Restart the VM on another node if its host fails.', 'flag': 'protect', 'type': 'bool', 'optional': True},
+            {'name': 'keep_interface_names', 'help': "Read the network settings of a Linux guest, and write files that keep its interfaces' names.", 'flag': 'keep-interface-names', 'type': 'bool', 'default': True},
         ],
         'idempotent': True,
     },
@@ -7769,6 +7770,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'addresses', 'help': 'VM=ADDRESS: an IP address that is configured in the guest of this VM.', 'flag': 'address', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'firewall', 'help': 'Preset of the firewall; auto: the default preset, or else the preset of the network.', 'flag': 'firewall', 'type': 'str', 'choices': ['auto', 'db', 'locked', 'open', 'ssh-only', 'web'], 'default': 'auto'},
             {'name': 'protect', 'help': 'Restart the VM on another node if its host fails.', 'flag': 'protect', 'type': 'bool', 'optional': True},
+            {'name': 'keep_interface_names', 'help': "Read the network settings of a Linux guest, and write files that keep its interfaces' names.", 'flag': 'keep-interface-names', 'type': 'bool', 'default': True},
         ],
     },
     {
@@ -7800,6 +7802,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'addresses', 'help': 'VM=ADDRESS: an IP address that is configured in the guest of this VM.', 'flag': 'address', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'firewall', 'help': 'Preset of the firewall; auto: the default preset, or else the preset of the network.', 'flag': 'firewall', 'type': 'str', 'choices': ['auto', 'db', 'locked', 'open', 'ssh-only', 'web'], 'default': 'auto'},
             {'name': 'protect', 'help': 'Restart the VM on another node if its host fails.', 'flag': 'protect', 'type': 'bool', 'optional': True},
+            {'name': 'keep_interface_names', 'help': "Read the network settings of a Linux guest, and write files that keep its interfaces' names.", 'flag': 'keep-interface-names', 'type': 'bool', 'default': True},
             {'name': 'parallel', 'help': 'How many VMs are copied at a time.', 'flag': 'parallel', 'type': 'int', 'default': 2},
             {'name': 'bandwidth_mib_s', 'help': 'Bandwidth limit for copying each VM; 0: no limit.', 'flag': 'bandwidth', 'type': 'int', 'unit': 'MiB/s', 'default': 0},
         ],

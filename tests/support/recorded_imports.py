@@ -2,6 +2,7 @@
 
 from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.converter.guest_jobs import GuestInterface, GuestNetwork
 from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
 from girginosvm.core.errors import ErrorInfo
@@ -44,6 +45,10 @@ def record_imports(log: LogRecorder) -> None:
     log.run(ReportImport(**report, copied_bytes=100))
     log.run(ContinueImport(vm=vm, is_last=True))
     log.run(ReportImport(**report, request=1, done_disks=1, copied_bytes=1))
+    if log.engine.reader.level >= 5:
+        nic = GuestInterface(nic=0, source_nic=0, mac=SOURCE.nics[0].mac, name="ens18", is_dhcp=True)
+        network = GuestNetwork(state="written", interfaces=(nic,), files=("/etc/udev/rules.d/70-girginosvm-net.rules",))
+        log.run(ReportImport(**report, request=1, network=network, ends_network=True))
     log.run(ReportImport(**report, request=1, drivers=DriverResult(has_virtio_disk=True)))
     log.run(ReportTask(**report, result={}))
     log.run(DestroyVm(vm=vm, purge=True))

@@ -94,6 +94,8 @@ export default {
   "hint.import-new-bandwidth": "Empty: as before. 0: no limit.",
   "field.import-os": "Operating system",
   "hint.import-os": "Automatic: as the source; Linux for plain disks.",
+  "field.import-names": "Keep interface names",
+  "hint.import-names": "Reads the network settings of a Linux guest, and writes a few files into its copy.",
   "field.import-bus": "Disk bus",
   "field.import-model": "Interface model",
   "hint.import-same": "Empty: the value shown.",

@@ -94,6 +94,8 @@ export default {
   "hint.import-new-bandwidth": "Boş: önceki gibi. 0: sınır yok.",
   "field.import-os": "İşletim sistemi",
   "hint.import-os": "Otomatik: kaynaktaki gibi; yalnızca disk varsa Linux.",
+  "field.import-names": "Arayüz adlarını koru",
+  "hint.import-names": "Linux konuğun ağ ayarlarını okur ve kopyasına birkaç dosya yazar.",
   "field.import-bus": "Disk veri yolu",
   "field.import-model": "Ağ kartı modeli",
   "hint.import-same": "Boş: gösterilen değer.",

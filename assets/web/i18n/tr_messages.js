@@ -412,6 +412,8 @@ export default {
   "says.step.import-copying": "kaynağın diskleri kopyalanıyor",
   "says.step.import-waiting": "kaynağın kapatılması ve içe aktarmanın tamamlanması bekleniyor",
   "says.step.import-paused": "duraklatıldı: {why}",
+  "says.step.import-guest-reading": "konuğun ağ ayarları okunuyor",
+  "says.step.import-guest-writing": "konuğun arayüz adları korunuyor",
   "says.step.import-drivers": "virtio sürücüleri kuruluyor",
   "says.step.restoring-older": "yedek hasarlı; daha eski bir yedeğin diskleri yazılıyor",
   "says.step.restoring": "yedekteki diskler yazılıyor",

@@ -9,7 +9,7 @@ import ctypes
 import os
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from ctypes import POINTER, c_char_p, c_int, c_int64, c_uint32, c_void_p
+from ctypes import POINTER, c_char_p, c_int, c_int64, c_size_t, c_uint32, c_void_p
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -25,6 +25,7 @@ _NO_ENVIRONMENT_NO_EXIT_HANDLER: Final = 3
 # Optional arguments are pairs of a number from guestfs.h and a value, followed by -1.
 _READ_ONLY_RAW_NBD: Final = (0, 1, 1, b"raw", 5, b"nbd")
 _SERVER: Final = 6
+_WRITABLE_QCOW2: Final = (1, b"qcow2", -1)
 _NUMERIC_OWNERS_XATTRS_SELINUX_ACLS: Final = (1, 1, 3, 1, 4, 1, 5, 1, -1)
 _STATUS_FIELDS: Final = 22  # of struct guestfs_statns, each an int64_t
 
@@ -73,6 +74,20 @@ class Guestfs:
 
         What it writes, such as a replayed journal, goes to ``scratch``.
         """
+        self._configure(scratch, uses_kvm)
+        for export in exports:
+            self.call("add_drive_opts", export.encode(), *_READ_ONLY_RAW_NBD, _SERVER, [b"unix:" + bytes(server)], -1)
+        self.call("launch")
+
+    def launch_writable(self, overlays: Iterable[Path], scratch: Path, *, uses_kvm: bool) -> None:
+        """Start the appliance, without a network, and let it write to these qcow2 files. It is built in ``scratch``."""
+        self._configure(scratch, uses_kvm)
+        self.call("set_cachedir", bytes(scratch))
+        for overlay in overlays:
+            self.call("add_drive_opts", bytes(overlay), *_WRITABLE_QCOW2)
+        self.call("launch")
+
+    def _configure(self, scratch: Path, uses_kvm: bool) -> None:
         self.call("set_backend", b"direct")  # libvirt does not see the private files of a worker
         if not uses_kvm:
             self.call("set_backend_setting", b"force_tcg", b"1")
@@ -80,9 +95,6 @@ class Guestfs:
         self.call("set_memsize", _MEMORY_MIB)
         self.call("set_autosync", 0)
         self.call("set_recovery_proc", 0)  # the worker ends all its programs
-        for export in exports:
-            self.call("add_drive_opts", export.encode(), *_READ_ONLY_RAW_NBD, _SERVER, [b"unix:" + bytes(server)], -1)
-        self.call("launch")
 
     def close(self) -> None:
         """End the appliance, and delete its files."""
@@ -98,6 +110,30 @@ class Guestfs:
         if (size := self._call(name, c_int64, *arguments)) == -1:
             raise self._error()
         return int(size)
+
+    def is_true(self, name: str, *arguments: bytes) -> bool:
+        """Call a function that returns a truth value."""
+        if (answer := self._call(name, c_int, *arguments)) == -1:
+            raise self._error()
+        return bool(answer)
+
+    def data(self, name: str, *arguments: bytes | int | c_int64) -> bytes:
+        """Call a function that returns a buffer."""
+        size = c_size_t()
+        if not (address := self._call(name, c_void_p, *arguments, ctypes.byref(size))):
+            raise self._error()
+        data = ctypes.string_at(address, size.value)
+        self._free(c_void_p(address))
+        return data
+
+    def read_start(self, path: bytes, size_bytes: int) -> bytes:
+        """Return the first bytes of a file, at most 2 MiB."""
+        return self.data("pread", path, size_bytes, c_int64(0))
+
+    def write_file(self, path: bytes, content: bytes) -> None:
+        """Create a small file."""
+        if self._call("write", c_int, path, content, c_size_t(len(content))) == -1:
+            raise self._error()
 
     def text(self, name: str, *arguments: bytes) -> bytes:
         """Call a function that returns a string."""

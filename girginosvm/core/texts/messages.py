@@ -44,6 +44,8 @@ MESSAGES: Final = {
     "step.import-copying": "copying the disks of the source",
     "step.import-waiting": "waiting until the source is shut down and the import is finished",
     "step.import-paused": "paused: {why}",
+    "step.import-guest-reading": "reading the guest's network settings",
+    "step.import-guest-writing": "keeping the names of the guest's interfaces",
     "step.import-drivers": "installing virtio drivers",
     "step.restoring-live": "the VM can run; copying the rest of its disks from the backup",
     "step.restore-damaged": "the backup is damaged; the VM can run until it reads a damaged part",

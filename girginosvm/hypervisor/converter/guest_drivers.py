@@ -42,7 +42,7 @@ async def install(job: InstallDrivers) -> DriverResult:
     for path in (record, scratch, scratch.parent):
         fsync_path(path)
     for overlay, target in overlays.items():
-        await _commit(overlay, target)
+        await commit(overlay, target)
     return result
 
 
@@ -68,8 +68,8 @@ async def _convert(job: InstallDrivers, overlays: dict[Path, TargetDisk]) -> Dri
         return result
 
 
-async def _commit(overlay: Path, target: TargetDisk) -> None:
-    """The overlay is as untrusted as the program that has written it."""
+async def commit(overlay: Path, target: TargetDisk) -> None:
+    """Write an overlay to its disk, which can be repeated. The overlay is as untrusted as its writer."""
     share(overlay, 0o660)
     with overlay.open("rb") as file, flushing(target):
         async with serve(target, is_writable=True) as socket:

@@ -71,6 +71,7 @@ function commonChoices(schema, vms) {
     pool: { "x-form": { group: t("import.pools"), hint: "import-pool", empty: "vm-defaults.pool" } },
     ...Object.fromEntries(storages.fields),
     firewall: inGroup(t("import.networks"), "default-firewall", "firewall"),
+    keep_interface_names: inGroup(t("import.networks"), "import-names"),
     protect: inGroup("place", "default-protection", "default-protection", { hasAutomatic: true, default: "" }),
     project: inGroup("place"),
     node: inGroup("place"),

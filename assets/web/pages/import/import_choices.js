@@ -88,6 +88,7 @@ export function importChoices(schema, preview, onChange) {
     firmware: inGroup("boot", "firmware", "import-auto"),
     secure_boot: inGroup("boot", "secure_boot", "secure_boot", { default: preview.secure_boot }),
     tpm: inGroup("boot", "tpm", "tpm", { default: preview.tpm }),
+    keep_interface_names: inGroup("boot", "import-names"),
     disk_bus: inGroup("boot", "import-bus", "import-virtio"),
     nic_model: inGroup("boot", "import-model", "import-virtio"),
   };

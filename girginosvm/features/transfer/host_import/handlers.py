@@ -23,6 +23,7 @@ from girginosvm.features.transfer.host_import.responses import HostVm, HostVms
 from girginosvm.features.transfer.host_import.selection import ChosenVm, select
 from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid_field, parse_map
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
+from girginosvm.features.transfer.vm_import.guest.notes import first_notes
 from girginosvm.features.transfer.vm_import.handlers import CONNECT, sign_in
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
@@ -123,7 +124,8 @@ class _Scan:
     def _preview(self, reader: Reader, shown: HostVm, vm: ChosenVm, source: DescribedVm) -> _Plan:
         request, origin = self._request, replace(self.origin, url=shown.source)
         kept, losses = choose_kept(source, can_keep=True, level=reader.level)
-        source = replace(source, kept=kept, remarks=(*source.remarks, *losses))
+        of_guest = first_notes(reader, source, "auto", keeps_names=request.keep_interface_names)
+        source = replace(source, kept=kept, remarks=(*source.remarks, *losses, *of_guest))
         choices = ImportChoices(
             name=vm.name,
             project=request.project,
@@ -141,6 +143,7 @@ class _Scan:
         pools = choose_pools(reader, source, pool_map, request.pool)
         command = CreateImport(choices=choices, origin=origin, source=source.for_log(), kept=kept, pools=pools)
         command = replace(command, firewall=request.firewall, protect=request.protect)
+        command = replace(command, keep_interface_names=request.keep_interface_names, nic_places=source.nic_places)
         return _Plan(replace(shown, state="ready", preview=preview), command)
 
 

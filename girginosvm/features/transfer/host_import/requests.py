@@ -12,6 +12,7 @@ from girginosvm.features.transfer.vm_import.fields import (
     POOL_MAP_HELP,
     Entry,
     Firewall,
+    KeepInterfaceNames,
     NetworkMap,
     OtherNetwork,
     OtherPool,
@@ -65,6 +66,7 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
     ] = ()
     firewall: Firewall = "auto"
     protect: Protect = None
+    keep_interface_names: KeepInterfaceNames = True
 
     def with_defaults(self, reader: Reader, actor: Actor) -> Self:
         return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, self.project).require("pool"))

@@ -22,6 +22,7 @@ from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.transfer.vm_import import downloads, local_files, trial_boot
+from girginosvm.features.transfer.vm_import.guest.access import GuestAccess
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.reports import ReportImport
 from girginosvm.features.transfer.vm_import.responses import Trial
@@ -69,22 +70,31 @@ class _Import:
         self._failures = 0
         self._fetched: SourceVm | None = None
         self._turns = import_turns(work.node)
+        self._guest = GuestAccess(work)
 
     async def run(self) -> TaskResult:
         """Return when the VM can be started. Raises the problem that ends the import."""
-        while not (task := await self._load()).is_copied or task.installs_drivers:
-            with contextlib.suppress(_Overtaken):
-                if trial := task.running_trial:
-                    await self._report(await self._try_copy(task, trial))
-                elif task.state in ("waiting", "paused"):
-                    await self._wait_for_user(task)
-                else:
-                    await self._attempt(task)
+        try:
+            while not (task := await self._load()).is_ready:
+                with contextlib.suppress(_Overtaken):
+                    await self._take_step(task)
+        finally:
+            await self._guest.close()
         await self._keep_trying(self._require_volumes)
         try:
             return await self._keep_trying(partial(trial_boot.add_boot_entry, self._work), _MAX_ATTEMPTS)
         except Problem as problem:
             return {"loader_problem": problem.detail[:300]}
+
+    async def _take_step(self, task: ImportTask) -> None:
+        if trial := task.running_trial:
+            await self._report(await self._try_copy(task, trial))
+        elif task.state in ("waiting", "paused"):
+            await self._wait_for_user(task)
+        elif task.is_copied and task.writes_network is True:  # virt-v2v then puts the files into the initramfs
+            await self._report(await self._write_network(task))
+        else:
+            await self._attempt(task)
 
     async def _keep_trying(self, step: Callable[[], Awaitable[T]], attempts: float = math.inf) -> T:
         """A pool or a libvirt that does not answer must not cost the copy."""
@@ -105,6 +115,10 @@ class _Import:
         if task.state == "paused" and task.problem:
             step = message("step.import-paused", why=as_value(task.problem.detail, task.problem.detail_said))
         await self._work.show(step)
+        if task.state == "waiting":
+            self._guest.prepare_for_wait(task)
+        else:
+            await self._guest.close()
         if task.state == "waiting" and task.wave is not UNSET:
             async with self._until_request(task):
                 await self._check_credentials(task)
@@ -151,10 +165,14 @@ class _Import:
 
     async def _try_copy(self, task: ImportTask, trial: Trial) -> ReportImport:
         """A guest that is left by an interruption is ended before the next pass or trial."""
-        await self._work.show(message("step.import-trial"))
         report = self._new_report(task)
         try:
-            test = await trial_boot.start_trial(self._work, {})
+            await trial_boot.end_trial(self._work)
+            async with self._until_request(task):
+                network = await self._guest.write(task)
+            await self._work.show(message("step.import-trial"))
+            found = {each.mac: each.addresses for each in network.interfaces} if network else {}
+            test = await trial_boot.start_trial(self._work, found)
             async with self._until_request(task):
                 has_answered = await trial_boot.watch_trial(self._work, test, trial.duration_s)
             report = replace(report, tried=test.results)
@@ -215,6 +233,7 @@ class _Import:
         task = replace(task, origin=(now := await self._load()).origin, bandwidth_mib_s=now.bandwidth_mib_s)
         source = await downloads.fetch_credentials(self._node, self._work.vm.id, task.origin)
         await self._work.show(message("step.import-copying"))
+        self._guest.prepare_for_pass(task)
         began_ms = self._node.clock.monotonic_ms()
         async with self._open(self._work.vm.disks) as targets:
             job = CopyRemote(
@@ -229,6 +248,10 @@ class _Import:
             with import_credentials(self._node).signing_in(task.origin.ticket):
                 result = await self._node.workers.run(job, operation=task.operation)
         report = replace(report, took_ms=0 if result.was_locked else self._node.clock.monotonic_ms() - began_ms)
+        if not (task.is_last or result.was_locked):
+            with contextlib.suppress(_Overtaken):  # the next pass is followed by a read as well
+                async with self._until_request(task):
+                    report = replace(report, network=await self._guest.read(task))
         return replace(report, copied_bytes=result.copied_bytes, done_disks=len(targets) if task.is_last else 0)
 
     async def _copy_file(self, task: ImportTask, report: ReportImport) -> ReportImport:
@@ -240,6 +263,7 @@ class _Import:
             async with self._node.workers.unpacking_slot:
                 self._fetched = await self._node.workers.run(DescribeFiles(directory, task.disk_choice))
         await self._work.show(message("step.import-copying"))
+        self._guest.prepare_for_pass(task)
         *done, disk = self._work.vm.disks[: task.done_disks + 1]
         await self._node.host.volumes.remove(disk.path)
         async with self._open([disk]) as opened:
@@ -248,6 +272,15 @@ class _Import:
             job = CopyFiles(directory, expected, targets, done=len(done), disks=task.disk_choice)
             result = await self._node.workers.run(job, operation=task.operation)
         return replace(report, copied_bytes=task.copied_bytes + result.copied_bytes, done_disks=len(targets))
+
+    async def _write_network(self, task: ImportTask) -> ReportImport:
+        report = self._new_report(task)
+        try:
+            await self._work.reload()  # for the leases
+            return replace(report, network=await self._guest.write(task), ends_network=True)
+        except Problem as problem:  # the disks have refused a part of the changes
+            await self._keep_trying(self._require_volumes)
+            return replace(report, problem=_reported(problem))
 
     async def _install_drivers(self, task: ImportTask, report: ReportImport) -> ReportImport:
         if self._node.settings.fake_host:  # its disks contain no system

@@ -53,6 +53,9 @@ Firewall = Annotated[
     field("Preset of the firewall; auto: the default preset, or else the preset of the network."),
 ]
 Protect = Annotated[bool | None, field("Restart the VM on another node if its host fails.")]
+KeepInterfaceNames = Annotated[
+    bool, field("Read the network settings of a Linux guest, and write files that keep its interfaces' names.")
+]
 POOL_MAP_HELP: Final = "STORAGE=POOL: put the disks of the source's storage or datastore STORAGE into POOL."
 
 
@@ -195,6 +198,7 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     pools: Annotated[tuple[Entry, ...], field(POOL_MAP_HELP, flag="map-pool", max_length=64, since=2)] = ()
     firewall: Annotated[Firewall, field("", since=3)] = "auto"
     protect: Annotated[Protect, field("", since=3)] = None
+    keep_interface_names: Annotated[KeepInterfaceNames, field("", since=3)] = True
 
     def with_defaults(self, reader: Reader, actor: Actor) -> Self:
         return msgspec.structs.replace(self, pool=self.pool or Defaults(reader, self.project).require("pool"))

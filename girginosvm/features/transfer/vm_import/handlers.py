@@ -23,6 +23,7 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import commands, local_files, requests
 from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
+from girginosvm.features.transfer.vm_import.guest.notes import first_notes
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
 from girginosvm.features.transfer.vm_import.plan import choose_pools
@@ -58,6 +59,8 @@ async def _start(context: NodeContext, command: commands.StartImport, actor: Act
         kept=source.kept,
         firewall=command.firewall,
         protect=command.protect,
+        keep_interface_names=command.keep_interface_names,
+        nic_places=source.nic_places,
         pools=await context.read(lambda reader: choose_pools(reader, source, command.pools, command.pool)),
     )
 
@@ -71,7 +74,9 @@ async def _describe(
     choice.check(source.disk_names)
     level = await context.read(lambda reader: reader.level)
     kept, losses = choose_kept(source, can_keep=newest_version(CreateImport.action.levels, level) > 1, level=level)
-    remarks = (*source.remarks, *choice.remarks(source.disk_names), *losses)
+    keeps_names = request.keep_interface_names
+    of_guest = await context.read(lambda reader: first_notes(reader, source, request.os, keeps_names=keeps_names))
+    remarks = (*source.remarks, *choice.remarks(source.disk_names), *losses, *of_guest)
     return replace(source.with_mapped_nics(request.networks), remarks=remarks, kept=kept), origin, remote
 
 

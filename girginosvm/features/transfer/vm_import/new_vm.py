@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from girginosvm.core.converter.guest_jobs import GuestInterface
 from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Problem
@@ -45,8 +46,8 @@ def create_vm(
     origin: ImportOrigin,
     kept: KeptSettings,
     safety: Safety,
-) -> tuple[Vm, list[Message]]:
-    """Return the new VM, and the remarks about its interfaces."""
+) -> tuple[Vm, list[Message], tuple[GuestInterface, ...]]:
+    """Return the new VM, the remarks about its interfaces, and where these were in the source."""
     check_project(tx, choices.project)
     rows.check_name_free(tx, choices.project, choices.name)
     nics, vm = plan_interfaces(tx, source, choices), tx.new_id()
@@ -71,9 +72,11 @@ def create_vm(
     )
     for number, size_bytes in enumerate(hardware.disk_sizes):
         _insert_disk(tx, vm, number, hardware.disk_pools[number], size_bytes)
+    inserted = []
     for number, nic in enumerate(nics):
         try:
-            _insert_nic(tx, vm, number, choices.project, nic)
+            mac = _insert_nic(tx, vm, number, choices.project, nic)
+            inserted.append(GuestInterface(nic=number, source_nic=nic.number, mac=mac))
         except Problem as problem:
             if nic.addresses and problem.code.startswith("address-"):
                 problem.set_hint(
@@ -87,7 +90,8 @@ def create_vm(
     processors.store_settings(tx, vm, default_processor(tx))
     firewalls.apply_preset_to_new_vm(tx, vm, safety.preset(tx, choices.project, nics), network="")
     wishes.set_wish(tx, vm, is_on=safety.is_protected(tx, choices.project))
-    return get_vm(tx, vm), [remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic))]
+    remarks = [remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic))]
+    return get_vm(tx, vm), remarks, tuple(inserted)
 
 
 def _insert_disk(tx: Tx, vm: str, number: int, pool: str, size_bytes: int) -> None:
@@ -106,7 +110,8 @@ def _insert_disk(tx: Tx, vm: str, number: int, pool: str, size_bytes: int) -> No
     rows.insert_disk(tx, disk)
 
 
-def _insert_nic(tx: Tx, vm: str, number: int, project: str, nic: NewInterface) -> None:
+def _insert_nic(tx: Tx, vm: str, number: int, project: str, nic: NewInterface) -> str:
+    """Return its MAC address."""
     network = nic.network.id
     if nic.mac:
         macs.check_chosen(tx, nic.mac)  # an earlier interface of this VM may have it
@@ -121,3 +126,4 @@ def _insert_nic(tx: Tx, vm: str, number: int, project: str, nic: NewInterface) -
         (stored,) = interfaces(tx, "mac = ?", lease.mac)
         if not changes.find_lease(stored, text):
             changes.add_secondary(tx, stored, text, is_ipv6=":" in text)
+    return lease.mac

@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_restore.request import as_remarks
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.transfer.vm_import.fields import ImportRef
+from girginosvm.features.transfer.vm_import.guest.notes import current_notes
 from girginosvm.features.transfer.vm_import.responses import PauseBasis, VmImport, VmImports
 from girginosvm.features.transfer.vm_import.task import ImportTask
 from girginosvm.state.pagination import load_page
@@ -85,7 +86,7 @@ def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmI
         copied_bytes=task.copied_bytes,
         operation=task.operation,
         problem=task.problem,
-        remarks=as_remarks(task.remarks),
+        remarks=as_remarks(current_notes(task.remarks, task.guest_network)),
         created_at=rfc3339(row.created_at_ms),
         host=host_of(task.origin.url),
         expected_pause_s=math.ceil(pause_ms / 1000) or None,
@@ -93,6 +94,7 @@ def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmI
         installs_drivers=task.installs_drivers,
         trial=task.last_trial,
         trial_interfaces=list(task.tried or ()),
+        guest_network=task.guest_network,
     )
 
 

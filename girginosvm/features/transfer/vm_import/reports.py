@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from girginosvm.core.action import Command, action
 from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.converter.guest_jobs import GuestInterface, GuestNetwork
+from girginosvm.core.converter.nic_places import NicPlace
 from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import ErrorInfo
@@ -19,7 +21,13 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.cluster.operation.responses import OperationStarted
-from girginosvm.features.transfer.vm_import.fields import Bandwidth, Firewall, ImportChoices, Protect
+from girginosvm.features.transfer.vm_import.fields import (
+    Bandwidth,
+    Firewall,
+    ImportChoices,
+    KeepInterfaceNames,
+    Protect,
+)
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
@@ -37,6 +45,13 @@ _VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 @since(version=2, before=lambda tx: True)
 def _is_first_version(tx: Tx) -> bool:
     return False
+
+
+@since(version=3, before=lambda tx, task, *_: task)
+def _with_guest_network(
+    tx: Tx, task: ImportTask, nics: tuple[GuestInterface, ...], places: tuple[NicPlace, ...]
+) -> ImportTask:
+    return replace(task, network=GuestNetwork(interfaces=nics), nic_places=places, writes_network=True)
 
 
 @action(
@@ -61,6 +76,8 @@ class CreateImport(Command, frozen=True, kw_only=True):
     wave_size: Annotated[int, field("How many imports from its host copy at a time; 0: any.", ge=0, since=2)] = 0
     firewall: Annotated[Firewall, field("", since=3)] = "auto"
     protect: Annotated[Protect, field("", since=3)] = None
+    keep_interface_names: Annotated[KeepInterfaceNames, field("", since=3)] = True
+    nic_places: Annotated[tuple[NicPlace, ...], field("The slots of the source's interfaces.", since=3)] = ()
 
     def needs_version(self) -> int:
         if self.firewall != "auto" or self.protect is not None:
@@ -70,7 +87,7 @@ class CreateImport(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         hardware = plan_hardware(self.source, self.choices, self.pools, is_first_version=_is_first_version(tx))
         safety = Safety(self.firewall, self.protect)
-        vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept, safety)
+        vm, remarks, nics = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept, safety)
         task = ImportTask(
             origin=self.origin,
             source=self.source,
@@ -84,6 +101,8 @@ class CreateImport(Command, frozen=True, kw_only=True):
             start_order=self.kept.start_order or UNSET,
             wave=Wave(self.wave_size, tx.index) if self.wave_size else UNSET,
         )
+        if self.keep_interface_names and nics and hardware.options.os != "windows":
+            task = _with_guest_network(tx, task, nics, self.nic_places)
         tx.event("vm.import-asked", "vm", vm.id, event_text("vm.import-asked", name=vm.name, source=str(self.origin)))
         return tasks.start_task(tx, vm, task)
 
@@ -145,6 +164,8 @@ class ReportImport(Command, frozen=True, kw_only=True):
     trial: Annotated[Trial | None, field("How a trial boot has ended.", since=2)] = None
     lost_ticket: Annotated[str, field("Credentials that a waiting import has lost.", max_length=32, since=2)] = ""
     tried: Annotated[tuple[TriedInterface, ...], field("The interfaces in that trial boot.", since=3)] = ()
+    network: Annotated[GuestNetwork | None, field("The network settings in the copy.", since=3)] = None
+    ends_network: Annotated[bool, field("They are those after the last pass.", since=3)] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
         task = tasks.get_running_task(tx, self.vm, self.node, self.task)
@@ -154,7 +175,11 @@ class ReportImport(Command, frozen=True, kw_only=True):
             task = replace(task, copied_bytes=self.copied_bytes, has_pass=True)
         if self.took_ms:
             task = replace(task, times=task.pass_times.after(self.took_ms))
-        if self.trial is not None:
+        if self.network is not None and task.writes_network is True:
+            task = self._use_network(tx, task, self.network)
+        if self.ends_network:
+            task = replace(task, writes_network=False)
+        elif self.trial is not None:
             task = self._end_trial(tx, task, self.trial)
         elif self.lost_ticket:
             is_current = (task.state, task.origin.ticket) == ("waiting", self.lost_ticket)
@@ -167,6 +192,9 @@ class ReportImport(Command, frozen=True, kw_only=True):
             task = self._stop(tx, task)
         tasks.update_task(tx, self.vm, task)
         return {"vm": self.vm}
+
+    def _use_network(self, tx: Tx, task: ImportTask, network: GuestNetwork) -> ImportTask:
+        return replace(task, network=network)
 
     def _end_trial(self, tx: Tx, task: ImportTask, trial: Trial) -> ImportTask:
         if self.request != task.request or not task.running_trial:

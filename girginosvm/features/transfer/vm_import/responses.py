@@ -6,6 +6,7 @@ from typing import Literal
 
 import msgspec
 
+from girginosvm.core.converter.guest_jobs import GuestNetwork
 from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import Platform
 from girginosvm.core.errors import ErrorInfo
@@ -51,6 +52,8 @@ class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     ``expected_pause_s`` is how long the last pass should take, or null if that is unknown; with ``installs_drivers``
     these come on top. It is the time of the ``first-pass``, which is usually too long, that of a ``later-pass``, or
     follows from the rate of ``other-vms`` of the host.
+
+    ``guest_network`` is null if the import does not read the guest's network settings.
     """
 
     id: str
@@ -74,6 +77,7 @@ class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     installs_drivers: bool
     trial: Trial | None
     trial_interfaces: list[TriedInterface]
+    guest_network: GuestNetwork | None = None
 
 
 class VmImports(msgspec.Struct, frozen=True):

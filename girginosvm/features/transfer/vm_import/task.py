@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from girginosvm.core.converter.addresses import host_of
 from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.file_jobs import DEFAULT_LOADER
+from girginosvm.core.converter.guest_jobs import GuestNetwork
+from girginosvm.core.converter.nic_places import NicPlace
 from girginosvm.core.converter.settings import StartPlace
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Conflict, ErrorInfo
@@ -95,6 +97,19 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
     times: PassTimes | msgspec.UnsetType = msgspec.UNSET
     trial: Trial | msgspec.UnsetType = msgspec.UNSET
     tried: tuple[TriedInterface, ...] | msgspec.UnsetType = msgspec.UNSET  # the interfaces in ``trial``
+    network: GuestNetwork | msgspec.UnsetType = msgspec.UNSET  # unset if the guest is left alone
+    nic_places: tuple[NicPlace, ...] | msgspec.UnsetType = msgspec.UNSET
+    writes_network: bool | msgspec.UnsetType = msgspec.UNSET  # until that is done after the last pass
+
+    @property
+    def guest_network(self) -> GuestNetwork | None:
+        """What is known about the guest's network settings, if the import reads them."""
+        return None if self.network is msgspec.UNSET else self.network
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether nothing is left to write to the disks."""
+        return self.is_copied and self.writes_network is not True and not self.installs_drivers
 
     @property
     def pass_times(self) -> PassTimes:

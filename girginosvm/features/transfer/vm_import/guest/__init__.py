@@ -1,0 +1,1 @@
+"""What an import reads in the guest, and writes into its copy."""

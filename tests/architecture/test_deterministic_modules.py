@@ -38,6 +38,7 @@ SINGLE_NODE_FILES = (
     "connection.py",
     "destination/contacts.py",
     "copying.py",
+    "guest/access.py",
     "waves.py",
     "daily.py",
     "disk_copies.py",

@@ -60,7 +60,8 @@ def job_s(source: Path) -> float:
 
 def import_s(node: LabNode, source: Path) -> float:
     began = time.perf_counter()
-    node("vm", "import", str(source), "--name", "imported", "--network", "lab", "--disk-bus", "virtio", timeout=600)
+    as_it_is = ("--disk-bus", "virtio", "--no-keep-interface-names")  # the disk has no system
+    node("vm", "import", str(source), "--name", "imported", "--network", "lab", *as_it_is, timeout=600)
     duration_s = time.perf_counter() - began
     node.wait_state("imported", "stopped")
     node("vm", "destroy", "imported", "--purge", "--force")

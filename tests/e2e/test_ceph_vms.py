@@ -174,7 +174,8 @@ def test_stopped_vm_is_restored_exported_and_imported(lab: CephLab) -> None:
     for kind in ("qcow2", "ova"):
         file = lab.cluster.state / f"web.{kind}"
         lab.cli(f"vm export web --output {file}")
-        lab.cli(f"vm import {file} --name {kind} --pool ceph --memory 128 --network lab --mac auto --disk-bus virtio")
+        as_it_is = "--disk-bus virtio --no-keep-interface-names"
+        lab.cli(f"vm import {file} --name {kind} --pool ceph --memory 128 --network lab --mac auto {as_it_is}")
         assert lab.stored(kind) >= last
     lab.cli("vm rebuild web --confirm")
     lab.cli(f"vm backup restore {backup} --replace --yes")

@@ -8,7 +8,7 @@ import pytest
 
 from girginosvm.core.parsing.units import MIB
 from tests.e2e import test_imports
-from tests.e2e.test_imports import MARKER_MIB, mark, serve, sign_in
+from tests.e2e.test_imports import AS_IT_IS, MARKER_MIB, mark, serve, sign_in
 from tests.support.import_sources import run
 from tests.support.lab.efi_disks import PROGRAMS
 from tests.support.lab.fat_tools import debian_like_disk
@@ -78,7 +78,7 @@ def test_twenty_vms_move_through_a_killed_agent_and_boot(node, source, disk, tmp
         )
     source.write("off/103", "")
     host = source.url("proxmox", "")
-    node("vm", "import-host", "start", host, "--all", "--map", "vmbr0=lab", "--no-wait", *sign_in(source))
+    node("vm", "import-host", "start", host, "--all", "--map", "vmbr0=lab", "--no-wait", AS_IT_IS, *sign_in(source))
     disks.pop(120)[0].unlink()
     wait_until(lambda: states(node)["vm105"] == "waiting", 180, "the first waves")
     node.kill("agent")
@@ -115,7 +115,7 @@ def test_twenty_vms_move_through_a_killed_agent_and_boot(node, source, disk, tmp
 def test_loader_is_found_with_secure_boot_in_a_trial_and_afterwards(node, source, tmp_path: Path):
     config = "bios: ovmf\nmemory: 256\nefidisk0: local:100/vars.raw,pre-enrolled-keys=1"
     url = source.add_proxmox_vm(100, debian_like_disk("signed", tmp_path / "efi.raw"), config=config)
-    vm = node("vm", "import", url, "--name", "web", "--network", "lab", *sign_in(source))["id"]
+    vm = node("vm", "import", url, "--name", "web", "--network", "lab", AS_IT_IS, *sign_in(source))["id"]
     node("vm", "import", "try", "web", "--duration", "600", "--no-wait")
     wait_until(node.host.qemu_pids, 60, "the trial guest")
     assert "br-vsw" not in node.host.run("virsh", "dumpxml", vm).stdout
@@ -133,7 +133,7 @@ def test_loader_is_found_with_secure_boot_in_a_trial_and_afterwards(node, source
 @pytest.mark.parametrize("point", BOOT_ENTRY_FAILPOINTS)
 def test_boot_entry_is_written_despite_a_killed_agent(node, tmp_path: Path, point):
     (fuse := node.host.root / "fuse").write_text(point)
-    options = ("--name", "web", "--network", "lab", "--disk-bus", "virtio", "--memory", "256")
+    options = ("--name", "web", "--network", "lab", "--disk-bus", "virtio", "--memory", "256", AS_IT_IS)
     done = node("vm", "import", str(debian_like_disk("unsigned", tmp_path / "efi.raw")), *options)
     assert (done["state"], fuse.exists()) == ("done", False)
     node("vm", "start", "web")

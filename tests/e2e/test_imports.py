@@ -21,7 +21,8 @@ from tests.support.lab.serial_guest import Guest
 pytestmark = pytest.mark.lab
 ADDRESS = "10.78.0.150"
 # The tiny guest has only virtio drivers, and no system that virt-v2v knows.
-OPTIONS = ("--name", "web", "--network", "lab", "--disk-bus", "virtio", "--memory", "128", "--vcpu", "1")
+AS_IT_IS = "--no-keep-interface-names"  # an emulated appliance would add a minute to each import
+OPTIONS = ("--name", "web", "--network", "lab", "--disk-bus", "virtio", "--memory", "128", "--vcpu", "1", AS_IT_IS)
 MARKER_MIB = 120
 
 
@@ -80,7 +81,7 @@ def test_proxmox_guest_boots_with_its_last_change_and_its_addresses(disk: Path, 
         with serve(host, "192.0.2.77", tmp_path) as source:
             url = source.add_proxmox_vm(100, disk, config=f"ipconfig0: ip={ADDRESS}/24,gw=10.78.0.1")
             source.set_running(True)
-            first = node("vm", "import", url, "--name", "web", "--map", "vmbr0=lab", *sign_in(source))
+            first = node("vm", "import", url, "--name", "web", "--map", "vmbr0=lab", AS_IT_IS, *sign_in(source))
             assert first["state"] == "waiting"
             mark(disk, "changed")
             source.set_running(False)

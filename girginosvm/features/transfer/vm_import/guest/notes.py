@@ -43,10 +43,14 @@ def first_notes(reader: Reader, source: SourceVm, chosen_os: str, *, keeps_names
 
 def current_notes(remarks: Sequence[Message], network: GuestNetwork | None) -> Iterator[Message]:
     """Yield the remarks of an import, with what is known about its guest in the place of the first note."""
-    if network is None or network.state == "pending":
-        yield from remarks
-        return
-    yield from (remark for remark in remarks if remark.code != _PLANNED.code)
+    for remark in remarks:
+        if remark.code == _PLANNED.code and network and network.state != "pending":
+            yield from _found_notes(network)
+        else:
+            yield remark
+
+
+def _found_notes(network: GuestNetwork) -> Iterator[Message]:
     for each in (each for each in network.interfaces if each.addresses):
         yield phrase(
             "interface {number} ({name}) has these fixed addresses in the guest: {addresses}",

@@ -111,6 +111,39 @@ def test_batch_waits_until_the_limit_a_single_start_does_not_and_no_vm_is_starte
     run_sequence(sequence)
 
 
+@pytest.mark.parametrize("action", ["StartVms", pytest.param("RebootVms", marks=pytest.mark.soak)])
+def test_limit_does_not_run_while_the_awaited_vm_waits_itself(action):
+    async def sequence(run):
+        await with_db(run, ready="running", timeout_s=15)
+        await create(run, "nas", node="h1")
+        await step(run, "SetStartOrder", vm="db", after="nas", ready="running", delay_s=40)
+        if action == "StartVms":
+            await step(run, "StopVms", vms=["web", "db", "nas"], force=True)
+        await send(run, action, vms=["web", "db", "nas"], seconds=12)
+        entries = run.cluster.engine.reader.applied_index
+        await run.do("wait", seconds=20)
+        assert [wait_of(run, name)[1] for name in ("db", "web")] == ["nas", "db"]
+        assert run.cluster.engine.reader.applied_index - entries < 10  # the wait is not reported each second
+        await run.do("wait", seconds=20)
+        assert (runs(run, "web"), wait_of(run, "web"), events(run, "vm.start-order-timeout")) == (True, None, [])
+
+    run_sequence(sequence)
+
+
+def test_limit_runs_again_when_the_node_of_the_awaited_vm_fails():
+    async def sequence(run):
+        await with_db(run, ready="running", timeout_s=15)
+        await create(run, "nas", node="h1")
+        await step(run, "SetStartOrder", vm="db", after="nas", ready="running", delay_s=200)
+        await step(run, "StopVms", vms=["web", "db", "nas"], force=True)
+        await send(run, "StartVms", vms=["web", "db", "nas"], seconds=20)
+        assert not runs(run, "web")
+        await run.do("cut_power", node="h2", seconds=30)
+        assert runs(run, "web")
+
+    run_sequence(sequence, settles=False)
+
+
 def test_batch_reboots_in_order_and_shuts_down_in_reverse():
     async def sequence(run):
         await with_db(run, ready="running", delay_s=5)

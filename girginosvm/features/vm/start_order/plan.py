@@ -79,11 +79,11 @@ def progress(
     """Return the state of a wait. ``met_at_ms`` says when each condition was first found true during it.
 
     The time limit also ends the delay that follows a condition. It counts from ``delayed_ms``, when a VM was last found
-    delayed, but no wait is longer than ``MAX_TIMEOUT_S``.
+    delayed, but no wait is longer than ``MAX_TIMEOUT_S``, and no wait of a reboot longer than ``MAX_REQUEST_HOLD_S``.
     """
     left, late, until_ms = [], [], 0
-    latest_ms = began_ms + MAX_TIMEOUT_S * 1000
     for each in awaited:
+        latest_ms = began_ms + (MAX_REQUEST_HOLD_S if each.check.booted_ms else MAX_TIMEOUT_S) * 1000
         from_ms, met_ms = (delayed_ms or {}).get(each.check, began_ms), met_at_ms.get(each.check)
         limit_ms = latest_ms if each.is_delayed else min(latest_ms, from_ms + each.timeout_s * 1000)
         if now_ms < (limit_ms if met_ms is None else min(limit_ms, met_ms + each.delay_s * 1000)):

@@ -74,10 +74,13 @@ class ListStartOrder(ListQuery, frozen=True, kw_only=True):
 
 
 class CheckedGuests(msgspec.Struct, frozen=True, kw_only=True):
-    """``met``: the checks that are true now. ``shuts_down``: the host is shutting its guests down."""
+    """``met``: the checks that are true now. ``shuts_down``: the host is shutting its guests down.
+
+    ``waiting``: the checks whose VMs wait for their own turn to start or reboot. Release 0.4.0 does not send it."""
 
     met: list[str]
     shuts_down: bool
+    waiting: list[str] = []
 
 
 @action(

@@ -19,6 +19,7 @@ from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.vm.start_order.plan import OFF, GuestCheck
 from girginosvm.features.vm.start_order.queries import CheckedGuests, CheckGuests
+from girginosvm.features.vm.start_order.waits import waits
 from girginosvm.features.vm.vm.on_host.plan import has_guest
 from girginosvm.features.vm.vm.on_host.probed_guests import BOOT_EVENTS, can_answer, probed_interface
 
@@ -49,9 +50,11 @@ class Readiness:
             self._context.trigger("start_order")
         self._asked_ms.update(dict.fromkeys(checks, self._context.clock.monotonic_ms()))
         shutdown = self._context.host_shutdown
+        held = {vm for vm, wait in waits(self._context).present().items() if wait.request != "shutdown"}
         return CheckedGuests(
             met=[check.text for check in checks if check in self._met],
             shuts_down=shutdown.has_begun() or shutdown.wants_moves(),
+            waiting=[check.text for check in checks if check.vm in held and check.condition != OFF],
         )
 
     async def follow_boots(self) -> None:

@@ -153,6 +153,9 @@ class StartOrderReconciler:
     def _take_answer(self, checks: list[GuestCheck], answer: CheckedGuests, waiting: list[Wait]) -> None:
         now_ms, met = self._context.clock.monotonic_ms(), {check for check in checks if check.text in answer.met}
         for wait in waiting:
+            for check in {each.check for each in wait.awaited}.intersection(checks):
+                if wait.note_waiting(check, check.text in answer.waiting and check not in met, now_ms):
+                    self._context.trigger("vm")
             for check in met.intersection(each.check for each in wait.awaited) - wait.met_at_ms.keys():
                 wait.met_at_ms[check] = now_ms
                 self._context.trigger("vm")

@@ -9,6 +9,8 @@ import dataclasses
 from collections.abc import Collection
 from typing import Final
 
+from msgspec.structs import replace
+
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.texts.messages import message
 from girginosvm.features.shared.context import NodeContext, once_per_agent
@@ -31,7 +33,9 @@ _ABANDONED_MS: Final = 20_000
 
 @dataclasses.dataclass
 class Wait:
-    """The wait of one request of a VM. Its times are monotonic. Once it ``is_over``, that request is not held again."""
+    """The wait of one request of a VM. Its times are monotonic. Once it ``is_over``, that request is not held again.
+
+    ``waiting``: the checks whose VMs wait for their own turn, as their nodes have last answered."""
 
     generation: int
     request: HeldRequest
@@ -40,11 +44,21 @@ class Wait:
     awaited: tuple[Awaited, ...] = ()
     met_at_ms: dict[GuestCheck, int] = dataclasses.field(default_factory=dict)
     delayed_ms: dict[GuestCheck, int] = dataclasses.field(default_factory=dict)
+    waiting: set[GuestCheck] = dataclasses.field(default_factory=set)
     is_over: bool = False
+
+    def note_waiting(self, check: GuestCheck, is_waiting: bool, now_ms: int) -> bool:
+        """Stop the time limit for an awaited VM that itself still waits. Returns whether that has changed."""
+        was_waiting = check in self.waiting
+        if is_waiting or was_waiting:
+            self.delayed_ms[check] = now_ms
+        (self.waiting.add if is_waiting else self.waiting.discard)(check)
+        return is_waiting != was_waiting
 
     def progress(self, now_ms: int) -> Progress:
         """Return for whom it waits at this time."""
-        return progress(self.awaited, self.met_at_ms, self.began_ms, now_ms, self.delayed_ms)
+        awaited = tuple(replace(each, is_delayed=True) if each.check in self.waiting else each for each in self.awaited)
+        return progress(awaited, self.met_at_ms, self.began_ms, now_ms, self.delayed_ms)
 
 
 class Waits:

@@ -31,6 +31,9 @@ from tests.support.import_files import (
 )
 
 pytestmark = pytest.mark.host
+DEVICES_OF_VMWARE = (
+    "all disks become virtio or all SATA, and all interfaces virtio or all e1000e; the source has: scsi, vmxnet3"
+)
 SYSTEM, DATA = marked_disk(0), marked_disk(1, None)
 
 
@@ -91,14 +94,15 @@ def test_disks_of_an_ova_are_read_in_place(tmp_path: Path) -> None:
     }
     vm = assert_imported(tmp_path, {"x.ova": ova(members)}, boot, bytes(DISK_BYTES), DATA)
     assert (vm.name, vm.vcpu, vm.firmware) == ("web", 2, "uefi")
-    assert [remark.text for remark in vm.remarks] == ["the file web.nvram is not imported"]
+    assert [remark.text for remark in vm.remarks] == [DEVICES_OF_VMWARE, "the file web.nvram is not imported"]
     assert sorted(path.name for path in (tmp_path / "up,loads").rglob("*")) == ["0-x.ova", "contents.json", "unpacked"]
 
 
 def test_ovf_finds_the_compressed_parts_beside_it(tmp_path: Path) -> None:
     packed = gzip.compress(SYSTEM)
     files = {"a.gz.000000001": packed[999:], "a.gz.000000000": packed[:999], "WEB.OVF": vmware_ovf("a.gz")}
-    assert assert_imported(tmp_path, {**files, "web.mf": manifest(files)}, SYSTEM).remarks == ()
+    vm = assert_imported(tmp_path, {**files, "web.mf": manifest(files)}, SYSTEM)
+    assert [remark.text for remark in vm.remarks] == [DEVICES_OF_VMWARE]
 
 
 def test_sparse_member_of_a_compressed_archive_is_unpacked(tmp_path: Path) -> None:

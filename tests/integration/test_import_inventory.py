@@ -48,6 +48,21 @@ def test_esxi_names_the_datastore_also_for_its_uuid(host):
     assert scan(host, "esxi") == [("7", "web [old]", ("data store",)), *unreadable]
 
 
+@pytest.mark.parametrize("name", ["[prod] shop", "a  [b] c", "old.vmx copy"])
+def test_esxi_lists_names_that_look_like_parts_of_a_path(host, name):
+    host.write("registered", f"12     {name}   [data store] {name}/{name}.vmx   otherGuest   vmx-19    [x] y.vmx  \n")
+    source = replace(host.source(host.url("proxmox", 100)), address=parse_host(host.url("esxi", "")))
+    (vm,) = list_remote(ListRemote(source), lambda *_: None)
+    assert (vm.id, vm.name, vm.path) == ("12", name, f"/vmfs/volumes/data store/{name}/{name}.vmx")
+
+
+def test_ha_resource_of_proxmox_is_named(host):
+    host.write("pve/ha/resources.cfg", "vm: 1000\n\tstate started\n\nvm: 101\n\tstate ignored\n\nct: 100\n\nvm: 102\n")
+    disk = new_disk(host)
+    found = {vmid: describe(host.source(host.add_proxmox_vm(vmid, disk))) for vmid in (100, 101, 102, 1000)}
+    assert [vmid for vmid, vm in found.items() if "HA resource" in str(vm.remarks)] == [102, 1000]
+
+
 def test_libvirt_names_the_directory_of_a_disk(host):
     disk = f"<disk type='file'><driver type='raw'/><source file='{new_disk(host)}'/><target dev='vda'/></disk>"
     host.add_libvirt_vm(disk, name="my 100% web")

@@ -303,7 +303,7 @@ ethernet1.opaqueNetwork.id = "segment-7"
     links, limits = (Link(), Link(is_connected=False)), Limits(disk_iops=300)
     assert vm.kept == KeptSettings(notes="one\ntwo", limits=limits, boot_disks=(0,), smbios_uuid=UUID, links=links)
     assert vm.nics[1].network == "segment-7"
-    assert remarks_of(vm) == ["sched.mem.min, scsi0:0.sharing"]
+    assert remarks_of(vm) == ["scsi0:0", "scsi", "sched.mem.min"]
     assert [nic.network for nic in vm.with_mapped_nics(["Ethernet1=lan"]).nics] == ["VM Network", "ethernet1"]
 
 
@@ -321,7 +321,7 @@ def test_libvirt_settings_are_kept_or_named(host: SourceHost) -> None:
         smbios_uuid=UUID,
         links=(Link(is_connected=False, vlans="7-8"),),
     )
-    assert (vm.nics[0].network, remarks_of(vm)) == ("br0", ["clock, devices/serial, vda/iotune/read_iops_sec"])
+    assert (vm.nics[0].network, remarks_of(vm)) == ("br0", ["devices/serial, vda/iotune/read_iops_sec, clock"])
 
 
 def test_skipped_disk_is_never_opened_and_a_new_one_is_still_noticed(host: SourceHost) -> None:

@@ -178,6 +178,27 @@ def scan_host(page: Page, source: SourceHost) -> None:
 
 
 @pytest.mark.soak
+def test_choice_that_no_longer_matches_is_named(
+    chromium: Browser, source: SourceHost, node: Node, tmp_path: Path
+) -> None:
+    (disk := tmp_path / "web.raw").write_bytes(DISK)
+    source.add_numbered_vm(102, disk)
+    with panel_sessions(chromium, node) as open_panel:
+        source.add_numbered_vm(101, disk, bridge="vmbr1")
+        pages = {"": open_panel("#/machines/imports/new")}
+        pages["-phone"] = open_panel("#/machines/imports/new", "admin", LOOKS[1])
+        for page in pages.values():
+            scan_host(page, source)
+        source.add_numbered_vm(101, tmp_path / "lost.raw", bridge="vmbr1")
+        for suffix, page in pages.items():
+            page.get_by_label("101 vm101").check()
+            page.get_by_label("vmbr1", exact=True).select_option("default")
+            page.locator(".imports [type=submit]").click()
+            expect_text(page, "vmbr1=default")
+            assert check(page, f"import-unused-pair{suffix}") == []
+
+
+@pytest.mark.soak
 def test_whole_host_is_ticked_tried_and_finished(
     chromium: Browser, source: SourceHost, node: Node, tmp_path: Path
 ) -> None:

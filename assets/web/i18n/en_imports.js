@@ -122,6 +122,7 @@ export default {
   "import.host.needs-network": "Choose its networks above.",
   "import.host.same-name": "The network with the same name",
   "import.host.total": "Chosen: {n}, with {memory} of memory and {size} of disks.",
+  "import.host.unused": "Some of the chosen networks or pools were not used.",
   "import.host.not-ready": "Change the settings for these VMs, or leave them out: {names}",
   "import.host.not-begun": "These VMs were refused; any others are being copied: {names}",
   "import.host.title": "All from {name}",

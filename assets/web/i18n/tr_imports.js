@@ -122,6 +122,7 @@ export default {
   "import.host.needs-network": "Ağlarını yukarıdan seçin.",
   "import.host.same-name": "Aynı adlı ağ",
   "import.host.total": "{n} sanal makine seçildi: {memory} bellek, {size} disk.",
+  "import.host.unused": "Seçilen ağların ya da havuzların bazıları kullanılmadı.",
   "import.host.not-ready": "Şu sanal makinelerin ayarlarını değiştirin ya da işaretlerini kaldırın: {names}",
   "import.host.not-begun": "Şu sanal makineler reddedildi; varsa diğerleri kopyalanıyor: {names}",
   "import.host.title": "{name} üzerindekilerin tümü",

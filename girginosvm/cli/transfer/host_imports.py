@@ -37,9 +37,11 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
         rows = list(map(_scanned_row, answer["items"]))
         console.print_result({"items": rows} if invocation.is_table else answer, invocation)
         _print_notes(answer["items"], invocation, console)
+        _warn(answer, console)
         return 0
     found = answer.get("items", [])
     _print_notes(found, invocation, console)
+    _warn(answer, console)
     vms = answer.get("vms", [vm["vm"] for vm in found if vm["vm"]])
     return _Run(invocation, client, console, answer["host"], vms).follow([vm for vm in found if vm["problem"]])
 
@@ -83,6 +85,12 @@ def _scanned_row(vm: Row) -> Row:
 
 def _pairs(devices: list[Row], old: str, new: str) -> str:
     return ", ".join(dict.fromkeys("=".join(filter(None, (device[old], device[new]))) for device in devices))
+
+
+def _warn(answer: Row, console: Console) -> None:
+    """Name the pairs of the maps that have had no effect. Scripts get these lines, too, on stderr."""
+    for remark in answer.get("remarks", ()):
+        console.print_message(f"Warning: {remark['says']}.")
 
 
 def _print_notes(vms: Sequence[Row], invocation: Invocation, console: Console) -> None:

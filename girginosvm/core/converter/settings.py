@@ -27,6 +27,7 @@ _MAX_TAGS: Final = 32
 _MAX_NOTES_CHARS: Final = 4000
 _MAX_LIMITS: Final = Limits(disk_iops=10**7, disk_mib_s=10**6, network_mbit_s=30_000)
 _MAX_KNOWN_CHARS: Final = 200  # some patterns would take very long for a megabyte
+_UNNOTICED_ROUNDING: Final = 0.01
 _MAX_NAMED: Final = 60
 _MAX_NAME_CHARS: Final = 60
 
@@ -60,13 +61,15 @@ class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
 class DescribedVm(SourceVm, frozen=True, kw_only=True):
     """What a reader returns. ``disk_names`` also has the disks that the user has left out.
 
-    ``disk_storages`` has the storage or datastore of each chosen disk, if the platform has such."""
+    ``disk_storages`` has the storage or datastore of each chosen disk, if the platform has such.
+    ``whole_networks`` has, for each interface in a port group of libvirt, its network without that group."""
 
     kept: KeptSettings = KeptSettings()
     disk_names: tuple[str, ...] = ()
     nic_names: tuple[str, ...] = ()
     nic_places: tuple[NicPlace, ...] = ()
     disk_storages: tuple[str, ...] = ()
+    whole_networks: tuple[str, ...] = ()
 
     def with_mapped_nics(self, pairs: Sequence[str]) -> DescribedVm:
         """Let ``--map-network`` name an interface in place of its network, as release 0.3.0 required for NSX."""
@@ -81,9 +84,20 @@ class DescribedVm(SourceVm, frozen=True, kw_only=True):
         return SourceVm(**{name: getattr(self, name) for name in SourceVm.__struct_fields__})
 
 
-def one_of(*patterns: str) -> re.Pattern[str]:
-    """Return a pattern for known settings. Each word of ``patterns`` matches a ``name``, or a ``name=value``."""
-    return re.compile("|".join(" ".join(patterns).split()), re.IGNORECASE)
+class Known:
+    """A list of known settings. Each word of ``patterns`` matches a ``name``, or a ``name=value``.
+
+    ``but`` has the exceptions. A test demands an example for each word, and compares it with the new VM."""
+
+    def __init__(self, *patterns: str, but: str = "") -> None:
+        self.words = " ".join(patterns).split()
+        self._pattern = re.compile("|".join(self.words), re.IGNORECASE)
+        self._exceptions = re.compile("|".join(but.split()) or "(?!)", re.IGNORECASE)
+
+    def has(self, name: str, value: str = "") -> bool:
+        """Return whether the list has a setting with this value."""
+        texts = [text for text in (name, f"{name}={value}") if len(text) <= _MAX_KNOWN_CHARS]
+        return any(map(self._pattern.fullmatch, texts)) and not any(map(self._exceptions.fullmatch, texts))
 
 
 class Settings:
@@ -96,12 +110,12 @@ class Settings:
 
     def lose(self, name: str) -> None:
         """Note a setting that the copy does not get."""
-        self._lost["".join(filter(str.isprintable, name[:_MAX_NAME_CHARS]))] = None
+        self._lost[_printable(name)] = None
 
-    def lose_unknown(self, settings: Mapping[str, str], known: re.Pattern[str], prefix: str = "") -> None:
+    def lose_unknown(self, settings: Mapping[str, str], known: Known, prefix: str = "") -> None:
         """Note each setting that ``known`` does not match."""
         for name, value in settings.items():
-            if not any(len(text) <= _MAX_KNOWN_CHARS and known.fullmatch(text) for text in (name, f"{name}={value}")):
+            if not known.has(name, value):
                 self.lose(prefix + name)
 
     def keep_labels(self, *, notes: str, tags: Iterable[str] = (), delete_protection: bool = False) -> None:
@@ -126,8 +140,11 @@ class Settings:
         """
         texts = set(limits.values())
         text = texts.pop() if len(texts) == 1 else ""
-        value = round(float(text) * factor) if re.fullmatch(r"[0-9]{1,16}(\.[0-9]{1,16})?", text) else 0
-        if 0 < value <= getattr(_MAX_LIMITS, field):
+        exact = float(text) * factor if re.fullmatch(r"[0-9]{1,16}(\.[0-9]{1,16})?", text) else 0
+        if 0 < (value := round(exact)) <= getattr(_MAX_LIMITS, field):
+            if abs(value - exact) > exact * _UNNOTICED_ROUNDING:
+                names = _join(list(map(_printable, limits)))
+                self._remarks.append(phrase("these limits are rounded to whole MiB/s or Mbit/s: {names}", names=names))
             changed = msgspec.structs.replace(self.kept.limits, **{field: value})
             self.kept = msgspec.structs.replace(self.kept, limits=changed)
             return
@@ -168,10 +185,49 @@ class Settings:
         """Keep nested virtualization if the source asks for it. That a host's own processor has it does not count."""
         self.kept = msgspec.structs.replace(self.kept, nested=is_asked_for)
 
+    def note_shared_disks(self, names: Sequence[str]) -> None:
+        """Warn of disks that the source may write together with other VMs."""
+        if names:
+            self._remarks.append(
+                phrase(
+                    "another VM may write to these disks: {names}; this VM gets its own copy, so shut all those VMs "
+                    "down before the last pass, or leave the disks out",
+                    names=_join(list(map(_printable, names))),
+                )
+            )
+
+    def note_devices(self, buses: Iterable[str], models: Iterable[str]) -> None:
+        """Name the buses of disks and the models of interfaces that change. A VM has one bus and one model."""
+        changed: list[str] = []
+        for given, ours in ((buses, {"virtio", "sata"}), (models, {"virtio", "e1000e"})):
+            kinds = sorted({_printable(kind.lower()) for kind in given if kind})
+            changed += kinds if len(kinds) > 1 or not ours.issuperset(kinds) else ()
+        if changed:
+            self._remarks.append(
+                phrase(
+                    "all disks become virtio or all SATA, and all interfaces virtio or all e1000e; "
+                    "the source has: {names}",
+                    names=_join(list(dict.fromkeys(changed))),
+                )
+            )
+
+    def note_sockets(self, vcpu: int, cores_per_socket: int, *, is_windows: bool) -> None:
+        """Say if the guest finds another number of sockets. Windows gets one, and other systems one for each vCPU."""
+        old, new = -(-vcpu // max(1, cores_per_socket)), 1 if is_windows else vcpu
+        if vcpu and old != new:
+            remark = phrase(
+                "the number of CPU sockets changes from {old} to {new}; licences may depend on it", old=old, new=new
+            )
+            self._remarks.append(remark)
+
     def remarks(self) -> list[Message]:
         """Return all that has to be said."""
         lost = phrase("these settings are not taken over: {names}", names=_join(list(self._lost)))
         return [*self._remarks, *([lost] if self._lost else [])]
+
+
+def _printable(name: str) -> str:
+    return "".join(filter(str.isprintable, name[:_MAX_NAME_CHARS]))
 
 
 def _join(names: Sequence[str]) -> str:

@@ -17,7 +17,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk, write_stamp
-from girginosvm.daemon.converter.esxi_settings import read_settings
+from girginosvm.daemon.converter.esxi_settings import is_windows, read_settings
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _BUSES: Final = ("scsi", "sata", "nvme", "ide")
@@ -26,6 +26,8 @@ _EXTENT: Final = re.compile(r'^(?:RW|RDONLY|NOACCESS) +([0-9]+) +(\w+)(?: +"([^"
 _NETWORK_KEYS: Final = ("dvs.portgroupid", "networkname", "opaquenetwork.id")  # the last is a segment of NSX
 _MAX_DESCRIPTOR_BYTES: Final = 65536
 _SECTOR_BYTES: Final = 512
+# Columns are at least three blanks apart. Names and paths can have brackets, blanks and ".vmx" in them.
+_LISTED_VM: Final = re.compile(r"([0-9]+) +(\S.*?|)  \[([^\[\]]+)\] (\S(?:(?!   \[).)*?\.vmx)(?:  | *$)")
 # The name of a datastore is a link to the directory with its UUID.
 _LIST_VMS: Final = 'for store in /vmfs/volumes/*; do test -L "$store" && ls "$store"/*/*.vmx; done; true'
 _NAME_STORE: Final = """for store in /vmfs/volumes/*; do
@@ -37,7 +39,7 @@ async def list_vms(host: SourceHost) -> list[ListedVm]:
     if host.listed_vms is not None:
         return host.listed_vms
     text = await host.shell("vim-cmd vmsvc/getallvms 2>&1")
-    rows = (re.match(r"([0-9]+) (.*?)  \[([^\[\]]+)\] (\S.*?\.vmx) ", line[:1000]) for line in text.split("\n"))
+    rows = (_LISTED_VM.match(line[:1000]) for line in text.split("\n"))
     found = [ListedVm(row[1], values.printable(row[2]), f"/vmfs/volumes/{row[3]}/{row[4]}") for row in rows if row]
     return [*found, *(ListedVm(vmid, f"vm-{vmid}", "") for vmid in re.findall(r"invalid VM '([0-9]{1,9})'", text))]
 
@@ -61,17 +63,20 @@ async def describe(host: SourceHost, path: str, choice: DiskChoice) -> Described
     is_hibernated = bool(config.get("checkpoint.vmstate"))
     is_uefi = config.get("firmware", "").lower() == "efi"
     settings.keep_boot_order([*tried, *names], names)  # its firmware also tries the disks that it does not name
+    vcpu, cores = values.number("numvcpus", config.get("numvcpus", "1")), config.get("cpuid.corespersocket", "1")
+    if re.fullmatch("[1-9][0-9]{0,3}", cores):  # with 0, ESXi chooses at each start
+        settings.note_sockets(vcpu, int(cores), is_windows=is_windows(config))
     left_behind = [*others, *filter(_OTHER_DEVICES.fullmatch, devices)]
     return DescribedVm(
         platform="esxi",
         name=values.printable(config.get("displayname") or posixpath.basename(path)[:-4]),
         identity=values.printable(config.get("uuid.bios", "")),
-        vcpu=values.number("numvcpus", config.get("numvcpus", "1")),
+        vcpu=vcpu,
         memory_bytes=values.number("memSize", config.get("memsize", "0"), 2**30) * MIB,
         firmware="uefi" if is_uefi else "bios",
         has_secure_boot=is_uefi and config.get("uefi.secureboot.enabled", "").lower() == "true",
         has_tpm="vtpm" in devices,
-        os="windows" if config.get("guestos", "").lower().startswith(("win", "longhorn")) else "linux",
+        os="windows" if is_windows(config) else "linux",
         is_running=is_hibernated or await _is_powered_on(host, path) or await _is_locked(host, disks[0]),
         disks=tuple(disks),
         nics=tuple(_nic(config, name) for name in interfaces),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Final
 from xml.etree.ElementTree import Element, ParseError, fromstring
@@ -15,7 +16,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk
-from girginosvm.daemon.converter.libvirt_settings import read_settings, vlans_of
+from girginosvm.daemon.converter.libvirt_settings import is_windows, read_settings, vlans_of
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _VIRSH: Final = ("virsh", "--readonly", "--connect", "qemu:///system")
@@ -23,6 +24,7 @@ _OTHER_DEVICES: Final = {
     "hostdev": "devices/hostdev",
     "filesystem": "devices/filesystem",
     "cdrom": "devices/disk[@device='cdrom']/source",
+    "floppy": "devices/disk[@device='floppy']/source",
     "kernel": "os/kernel",
 }
 
@@ -47,10 +49,11 @@ async def describe(host: SourceHost, name: str, choice: DiskChoice) -> Described
     disks = [disks[position] for position in choice.positions(all_names)]
     settings = read_settings(domain, {_name(disk): disk for disk in disks}, interfaces)
     settings.keep_boot_order(tried, list(map(_name, disks)))
-    is_windows = "microsoft.com" in _attribute(domain, "metadata//{*}os", "id") or _has(domain, "features/hyperv")
+    vcpu = values.number("vcpu", _attribute(domain, "vcpu", "current") or domain.findtext("vcpu", "1"))
+    settings.note_sockets(vcpu, _vcpus_per_socket(domain), is_windows=is_windows(domain))
     bus = _attribute(disks[0], "target", "bus")
     controller = _attribute(domain, "devices/controller[@type='scsi']", "model")
-    is_linux_on_scsi = not is_windows and bus == "scsi" and controller.startswith("virtio")
+    is_linux_on_scsi = not is_windows(domain) and bus == "scsi" and controller.startswith("virtio")
     is_hibernated = info.get("Managed save") == "yes"
     remarks = values.common_remarks(
         has_snapshots=bool((await host.run(*_VIRSH, "snapshot-list", "--name", f"--domain={name}")).output.strip()),
@@ -65,12 +68,12 @@ async def describe(host: SourceHost, name: str, choice: DiskChoice) -> Described
         platform="libvirt",
         name=values.printable(domain.findtext("name", name)),
         identity=values.printable(domain.findtext("uuid", "")),
-        vcpu=values.number("vcpu", _attribute(domain, "vcpu", "current") or domain.findtext("vcpu", "1")),
+        vcpu=vcpu,
         memory_bytes=values.number("memory", domain.findtext("memory", "0")) * 1024,  # libvirt always prints KiB
         firmware="uefi" if _has(domain, "os[@firmware='efi']") or _has(domain, "os/loader[@type='pflash']") else "bios",
         has_secure_boot=_has_secure_boot(domain),
         has_tpm=_has(domain, "devices/tpm"),
-        os="windows" if is_windows else "linux",
+        os="windows" if is_windows(domain) else "linux",
         has_virtio_disk=bus == "virtio" or is_linux_on_scsi,
         has_virtio_nic=any(_attribute(nic, "model", "type").startswith("virtio") for nic in interfaces),
         is_running=is_hibernated or info.get("State") != "shut off",
@@ -81,6 +84,7 @@ async def describe(host: SourceHost, name: str, choice: DiskChoice) -> Described
         disk_names=tuple(all_names),
         nic_places=tuple(map(_place, interfaces)),
         disk_storages=tuple(map(_storage, disks)),
+        whole_networks=tuple(_network(each, "") if _port_group(each) else "" for each in interfaces),
     )
 
 
@@ -133,6 +137,11 @@ def _has_secure_boot(domain: Element) -> bool:
     return bool(re.search(r"\.(ms|secboot)\.", _attribute(domain, "os/nvram", "template")))
 
 
+def _vcpus_per_socket(domain: Element) -> int:
+    counts = (_attribute(domain, "cpu/topology", name) or "1" for name in ("dies", "clusters", "cores", "threads"))
+    return math.prod(values.number("topology", count) for count in counts)
+
+
 def _name(disk: Element) -> str:
     return values.printable(_attribute(disk, "target", "dev"))
 
@@ -167,8 +176,16 @@ def _place(interface: Element) -> NicPlace:
     return libvirt_place(bus, slot, function, model)
 
 
-def _nic(interface: Element) -> SourceNic:
+def _port_group(interface: Element) -> str:
+    return _attribute(interface, "source", "portgroup")
+
+
+def _network(interface: Element, port_group: str) -> str:
+    """Each port group and each VLAN is a network of its own, as in ``trunk.dmz`` or ``br0.20``."""
     network = _attribute(interface, "source", "network", "bridge", "dev") or interface.get("type", "")
-    if tag := vlans_of(interface)[0]:
-        network += f".{tag}"
-    return SourceNic(network=values.printable(network), mac=values.mac_address(_attribute(interface, "mac", "address")))
+    return values.printable(".".join(filter(None, (network, port_group, vlans_of(interface)[0]))))
+
+
+def _nic(interface: Element) -> SourceNic:
+    mac = values.mac_address(_attribute(interface, "mac", "address"))
+    return SourceNic(network=_network(interface, _port_group(interface)), mac=mac)

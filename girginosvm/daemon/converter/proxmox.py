@@ -19,7 +19,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk
-from girginosvm.daemon.converter.proxmox_settings import is_on, read_settings
+from girginosvm.daemon.converter.proxmox_settings import is_on, is_windows, read_settings
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _BUSES: Final = ("ide", "scsi", "virtio", "sata")  # in the order in which Proxmox looks for a boot disk
@@ -31,6 +31,7 @@ _STORAGE_CALL: Final = (
 )
 _ACTIVATE: Final = _STORAGE_CALL.format("activate_volumes")
 _DEACTIVATE: Final = 'qm status "$2" | grep -q stopped && ' + _STORAGE_CALL.format("deactivate_volumes")
+_READ_HA_RESOURCES: Final = "cat /etc/pve/ha/resources.cfg 2>/dev/null || true"
 _LIST_VMS: Final = """cd /etc/pve/qemu-server || exit
 for file in *.conf /etc/pve/lxc/*.conf; do
 printf '%s %s\\n' "${file##*/}" "$(grep -aEsm1 '^(host)?name:' "$file")"; done"""
@@ -70,6 +71,10 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
     settings.keep_uuid(uuid := _options(config.get("smbios1", "")).get("uuid", ""))
     if tried and tried[0] in interfaces:
         settings.lose(f"boot.{tried[0]}")
+    vcpu = _count(config, "vcpus") if "vcpus" in config else _count(config, "sockets") * _count(config, "cores")
+    places = tuple(_place(config, key) for key in interfaces)
+    settings.note_sockets(vcpu, _count(config, "cores"), is_windows=is_windows(config))
+    settings.note_devices((name.rstrip("0123456789") for name in names), (place.model for place in places))
     is_uefi = config.get("bios") == "ovmf"
     # Linux has the drivers of all virtio disks at hand. Windows loads only the one that it has booted from.
     is_linux_on_scsi = (
@@ -79,12 +84,12 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
         platform="proxmox",
         name=values.printable(config.get("name", f"vm-{vmid}")),
         identity=values.printable(uuid),
-        vcpu=_count(config, "vcpus") if "vcpus" in config else _count(config, "sockets") * _count(config, "cores"),
+        vcpu=vcpu,
         memory_bytes=_count(_options(config.get("memory", "512"), "current"), "current") * MIB,
         firmware="uefi" if is_uefi else "bios",
         has_secure_boot=is_uefi and is_on(_options(config.get("efidisk0", "")).get("pre-enrolled-keys")),
         has_tpm="tpmstate0" in config,
-        os="windows" if config.get("ostype", "").startswith("w") else "linux",
+        os="windows" if is_windows(config) else "linux",
         has_virtio_disk=names[0].startswith("virtio") or is_linux_on_scsi,
         has_virtio_nic=any(re.search(r"(^|,|model=)virtio\b", config[key]) for key in interfaces),
         disks=tuple([await _disk(host, vmid, name, drives[name]) for name in names]),
@@ -92,12 +97,13 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
         nics=tuple(_nic(config, key) for key in interfaces),
         remarks=(
             *_remarks(config, sections, drives),
+            *_ha_remarks(await host.shell(_READ_HA_RESOURCES), vmid),
             *([values.renamed_disks_remark()] if is_linux_on_scsi else []),
             *settings.remarks(),
         ),
         kept=settings.kept,
         disk_names=tuple(present),
-        nic_places=tuple(_place(config, key) for key in interfaces),
+        nic_places=places,
         disk_storages=tuple(values.first_match(r"([a-zA-Z][\w.-]*):", drives[name].get("file", "")) for name in names),
     )
 
@@ -197,6 +203,19 @@ def _remarks(config: dict[str, str], sections: list[str], drives: dict[str, dict
     if is_on(config.get("onboot")):
         remarks.append(values.autostart_remark())
     return remarks
+
+
+def _ha_remarks(resources: str, vmid: str) -> list[Message]:
+    """Warn of a VM that the HA manager starts. A resource is the line ``vm: ID``, and indented options."""
+    found = re.search(rf"(?m)^vm:[ \t]*{re.escape(vmid)}[ \t\r]*$((?:\n[ \t].*)*)", resources)
+    if found is None or re.search(r"(?m)^[ \t]+state[ \t]+ignored\b", found[1]):
+        return []
+    return [
+        phrase(
+            "the source is an HA resource, so Proxmox starts it again after a shutdown from within the guest; remove "
+            "it from HA before the shutdown. The new VM is protected only by --protect or the defaults"
+        )
+    ]
 
 
 async def _not_here(host: SourceHost, vmid: str) -> Problem:

@@ -120,6 +120,45 @@ async def test_maps_apply_to_all_and_separate_networks_are_not_joined(run):
     assert await start(run, vms=("999",)) == ["import-source-missing"]
 
 
+@with_destination
+async def test_pair_that_matches_nothing_is_named_where_it_is_not_refused(run):
+    async def unused(action, **fields):
+        answer = await ask(run, action, "default", **SOURCE | {"source": HOST, "network": "default"} | fields)
+        return [remark.says for remark in answer.remarks]
+
+    host_with(run, 3, is_running=False).vms["102"]["nics"] = (SourceNic(network="vmbr1"),)
+    (of_other_vm,) = await unused("ScanImportHost", vms=("100",), networks=("vmbr0=default", "vmbr1=none"))
+    assert of_other_vm.startswith("--map-network vmbr1=none has no effect")
+    await start(run, vms=("100",))
+    assert await unused("ScanImportHost", pools=("SSD=default",)) == []
+    misspelt, joined = await unused("ScanImportHost", pools=("sdd=default", "ssd=default,hdd=default"))
+    assert (misspelt.split()[1], misspelt.endswith("use: hdd, ssd")) == ("sdd=default", True)
+    assert joined.endswith("give --map-pool once for each pair")
+    assert await unused("StartHostImport", vms=("100",), pools=("sdd=default",))
+
+
+@with_destination
+async def test_port_groups_are_joined_only_by_the_name_of_their_network_and_with_a_note(run):
+    async def networks(*pairs):
+        items = (await ask(run, "ScanImportHost", "default", **SOURCE | {"source": HOST, "networks": pairs})).items
+        previews = [(vm.problem, vm.preview) for vm in items]
+        return [
+            problem.code if problem else (found.interfaces[0].network, "port group" in str(found.remarks))
+            for problem, found in previews
+        ]
+
+    def use(network):
+        for vm, group in zip(source.vms.values(), ("dmz", "office"), strict=True):
+            vm |= {"nics": (SourceNic(network=f"{network}.{group}"),), "whole_networks": (network,)}
+
+    source = host_with(run, 2)
+    use("trunk")
+    assert await networks("trunk.dmz=default") == [("default", False), "network-missing"]
+    assert await networks("Trunk=default", "trunk.office=none") == [("default", True), ("", False)]
+    use("default")
+    assert await networks() == [("default", True)] * 2
+
+
 @pytest.mark.parametrize("order", ["0123", "3021", "2310"])
 @with_destination
 async def test_start_order_is_the_same_in_whatever_order_the_imports_end(run, order):

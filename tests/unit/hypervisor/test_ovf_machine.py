@@ -25,7 +25,10 @@ def test_vmware() -> None:
     assert (vm.name, vm.vcpu, vm.memory_bytes) == ("web", 2, 512 * MIB)
     assert (vm.os, vm.firmware, vm.has_tpm, vm.has_secure_boot) == ("windows", "uefi", True, False)
     assert [(nic.network, nic.mac) for nic in vm.nics] == [("VM Network", "00:50:56:ab:00:01")]
-    assert [remark.text for remark in vm.remarks] == ["the device GPU is not imported"]
+    assert [remark.text.rpartition(": ")[2] for remark in vm.remarks] == [
+        "the device GPU is not imported",
+        "scsi, vmxnet3",
+    ]
 
 
 def test_virtualbox() -> None:
@@ -47,7 +50,7 @@ def test_own_export(system: str, tpm: bool) -> None:
         vm, disks = parse_machine(tar.extractfile("db.ovf").read())
     assert (vm.name, vm.vcpu, vm.memory_bytes, vm.os, vm.nics[0].network) == ("db", 3, GIB, system, "lan")
     assert (vm.has_secure_boot, vm.has_tpm) == (True, tpm)
-    assert vm.remarks == ()
+    assert [remark.text.rpartition("the source has: ")[2] for remark in vm.remarks] == ["scsi, e1000"]
     assert [disk.name for disk in disks] == [f"db-disk{number}.vmdk" for number in range(16)]
 
 
@@ -64,6 +67,30 @@ def test_memory_is_that_of_the_default_size(unit: str, count: int) -> None:
     items = "".join(item(4, attributes=other, VirtualQuantity=1) for other in ('configuration="s"', 'bound="min"'))
     items += item(4, attributes='ovf:configuration="m l"', AllocationUnits=unit, VirtualQuantity=count)
     assert parse_machine(envelope((), items, sizes))[0].memory_bytes == 2 * GIB
+
+
+@pytest.mark.parametrize("is_general_first", [True, False])
+def test_item_of_the_default_size_overrides_the_general_one(is_general_first: bool) -> None:
+    general = item(3, InstanceID=1, VirtualQuantity=1) + item(4, InstanceID=2, AllocationUnits="GB", VirtualQuantity=1)
+    general += item(10, InstanceID=3, Connection="lan")
+    large = "".join(
+        item(kind, attributes='configuration="l"', InstanceID=kind - 2, VirtualQuantity=4) for kind in (3, 4)
+    )
+    large += item(10, attributes='configuration="l"', InstanceID=3, Connection="dmz")
+    sizes = '<Configuration ovf:id="s"/><Configuration ovf:id="l" ovf:default="true"/>'
+    vm, _ = parse_machine(envelope((), general + large if is_general_first else large + general, sizes))
+    assert (vm.vcpu, vm.memory_bytes, [nic.network for nic in vm.nics]) == (4, 4 * GIB, ["dmz"])
+    assert [remark.text for remark in vm.remarks] == ["the VM gets the size l of the OVF, and not: s"]
+
+
+def test_disks_and_settings_of_other_sizes_are_left_out() -> None:
+    items = "".join(
+        item(17, attributes=f'configuration="{size}"', InstanceID=10 + n, HostResource=f"ovf:/disk/vmdisk{disk}")
+        for n, (size, disk) in enumerate([("s", 0), ("l", 0), ("l", 1), ("l", 2)])
+    )
+    items += '<Item configuration="l"><Config key="nestedHVEnabled" value="true"/></Item>'
+    vm, disks = parse_machine(envelope(("both", "large", "", "loose"), items, '<Configuration id="s"/>'))
+    assert ([disk.name for disk in disks], vm.kept.nested) == (["both", "loose"], False)
 
 
 def test_disks_are_ordered_by_controller_and_place_without_cds() -> None:

@@ -9,6 +9,7 @@ import { send } from "../../http.js";
 import { bytes, errorText, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { inGroup, networkChoices, poolFields } from "./import_choices.js";
+import { remarkLines } from "./import_frame.js";
 import { previewParts } from "./import_preview.js";
 import { step } from "./wizard_step.js";
 
@@ -108,9 +109,10 @@ export function hostStep(definition, source, scan, back) {
     oninput: ({ target }) => open().forEach(({ box }) => (box.checked = target.checked)),
   });
   const list = h("ul", { class: "lines" }, [...lines.values()].map((line) => line.element));
+  const unused = h("div", { hidden: true });
   const { element, update } = step({
     title: t("import.step.host"),
-    content: [choices.element, h("div", { class: "import-preview" }, lines.size ? all : t("import.host.empty"), list), equivalent.element],
+    content: [choices.element, h("div", { class: "import-preview" }, lines.size ? all : t("import.host.empty"), list, unused), equivalent.element],
     leave: h("button", { type: "button", class: "btn", onclick: back }, t("import.back")),
     texts: () => [t(isReady() ? "import.start" : "import.check"), total(ticked().map((line) => line.vm))],
     showErrors: choices.showErrors,
@@ -128,14 +130,16 @@ export function hostStep(definition, source, scan, back) {
     if (!ticked().length) throw new Error(t("import.host.none"));
     status.textContent = t("import.reading");
     const starts = isReady();
-    const { items } = await (starts ? send(definition.method, definition.path, body()) : scanHost(body()));
+    const { items, remarks = [] } = await (starts ? send(definition.method, definition.path, body()) : scanHost(body()));
     for (const [vm, line] of items.map((vm) => [vm, lines.get(vm.id)])) {
       line.show({ ...vm, preview: vm.preview ?? line.vm.preview });
       previewed.set(line, settingsOf(line));
     }
+    unused.hidden = !remarks.length;
+    unused.replaceChildren(statusNote("attn", t("import.host.unused"), "", remarkLines(remarks)));
     const names = items.flatMap((vm) => (vm.problem ? vm.source_name : [])).join(", ");
     if (names) throw new Error(t(starts ? "import.host.not-begun" : "import.host.not-ready", { names }));
-    if (starts && element.isConnected) go(to("machines", "imports"));
+    if (starts && unused.hidden && element.isConnected) go(to("machines", "imports"));
   }
 
   function showChoices() {

@@ -12,7 +12,8 @@ const vmName = (text) =>
     .replaceAll("ı", "i")
     .replace(/[^a-z0-9]+/g, "-")
     .slice(0, 63)
-    .replace(/^-|-$/g, "");
+    .replace(/^-|-$/g, "")
+    .replace(/^[\d-]+$/, (digits) => (/\p{L}/u.test(text) ? "" : digits)); // all that is left of a name in another script
 
 export const inGroup = (group, label, hint = label, others = {}) => ({ "x-form": { group, label, hint }, ...others });
 

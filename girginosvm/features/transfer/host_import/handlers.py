@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -14,7 +14,9 @@ from girginosvm.core.converter.addresses import host_of, parse_host
 from girginosvm.core.converter.remote_jobs import DescribeSeveral, Description, ListRemote
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.errors import ErrorInfo, Invalid, NoQuorum, OutcomeUnknown, Problem
-from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import clauses, phrase
+from girginosvm.features.backup.vm_restore.request import as_remarks
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.user_commands import propose_part_as_user
 from girginosvm.features.transfer.host_import import commands
@@ -25,6 +27,7 @@ from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.guest.notes import first_notes
 from girginosvm.features.transfer.vm_import.handlers import CONNECT, sign_in
+from girginosvm.features.transfer.vm_import.interfaces import map_port_groups
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
 from girginosvm.features.transfer.vm_import.plan import choose_pools
@@ -67,6 +70,7 @@ class _Scan:
         self._pools = parse_map("pools", request.pools, None)
         self.origin, self.remote = sign_in(context, request, parse_host(request.source), request.host_key)
         self.host = host_of(self.origin.url)
+        self._read: list[DescribedVm] = []
         context.log.info("import.source", source=self.host, by=actor.name)
 
     async def run(self) -> list[_Plan]:
@@ -79,7 +83,9 @@ class _Scan:
             paths = tuple(vm.listed.path for vm in chosen if vm.listed.path and self._url(vm) not in known)
             described = await context.workers.run(DescribeSeveral(self.remote, paths))
             found = dict(zip(paths, described, strict=True))
-            is_first = all(host_of(url) != self.host for url in known)  # later, users repeat the maps of earlier VMs
+            self._read = [each.vm for each in described if each.vm]
+            # Later, users repeat the maps of earlier VMs, which may be gone. Then ``answer`` only names such pairs.
+            is_first = all(host_of(url) != self.host for url in known)
             if is_first and any(each.vm for each in described) and self._unknown_in_maps(described):
                 rest = tuple(vm.path for vm in listed[:MAX_VMS] if vm.path not in found)
                 others = await context.workers.run(DescribeSeveral(self.remote, rest))
@@ -90,16 +96,24 @@ class _Scan:
             for vm in chosen
         ]
 
+    def answer(self, items: list[HostVm]) -> HostVms:
+        """Return the answer, which names each pair of the maps that none of the VMs that were read has used."""
+        remarks = (
+            *_unused_pairs("--map-network", self._request.networks, _networks_of(self._read)),
+            *_unused_pairs("--map-pool", self._request.pools, _storages_of(self._read)),
+        )
+        return HostVms(self.host, items, as_remarks(remarks))
+
     def _url(self, vm: ChosenVm) -> str:
         return str(replace(self.remote.address, path=vm.listed.path))
 
     def _unknown_in_maps(self, found: Collection[Description]) -> Invalid | None:
-        """Return the error for a name that no VM has, unless a damaged one may have it. It would go unnoticed."""
+        """Return the error for a name that no VM has, unless a damaged one may have it."""
         vms = [each.vm for each in found if each.vm]
         try:
             if all(each.problem.code == "import-unsupported" for each in found if each.problem):
-                parse_map("networks", self._request.networks, [nic.network for vm in vms for nic in vm.nics])
-                parse_map("pools", self._request.pools, [name for vm in vms for name in vm.disk_storages])
+                parse_map("networks", self._request.networks, _networks_of(vms))
+                parse_map("pools", self._request.pools, _storages_of(vms))
         except Invalid as error:
             return error
         return None
@@ -126,13 +140,15 @@ class _Scan:
         kept, losses = choose_kept(source, can_keep=True, level=reader.level)
         of_guest = first_notes(reader, source, "auto", keeps_names=request.keep_interface_names)
         source = replace(source, kept=kept, remarks=(*source.remarks, *losses, *of_guest))
+        networks = _pairs_for(_networks_of([source]), self._networks)
+        source, networks = map_port_groups(reader, source, networks, request.network)
         choices = ImportChoices(
             name=vm.name,
             project=request.project,
             node=request.node,
             pool=request.pool,
             network=request.network,
-            networks=_pairs_for([nic.network for nic in source.nics], self._networks),
+            networks=networks,
             addresses=vm.addresses,
         )
         pool_map = _pairs_for(source.disk_storages, self._pools)
@@ -147,6 +163,29 @@ class _Scan:
         return _Plan(replace(shown, state="ready", preview=preview), command)
 
 
+def _networks_of(vms: Sequence[DescribedVm]) -> list[str]:
+    return [name for vm in vms for name in (*(nic.network for nic in vm.nics), *filter(None, vm.whole_networks))]
+
+
+def _storages_of(vms: Sequence[DescribedVm]) -> list[str]:
+    return [name for vm in vms for name in vm.disk_storages]
+
+
+def _unused_pairs(option: str, pairs: Sequence[str], names: Sequence[str]) -> Iterator[Message]:
+    known, shown = {name.casefold() for name in names}, ", ".join(sorted(set(filter(None, names)))) or "-"
+    for pair in dict.fromkeys(pairs):
+        if (old := pair.rpartition("=")[0].strip().casefold()) in known:
+            continue
+        remark = phrase(
+            "{option} {pair} has no effect; the chosen VMs that can be read and have no import yet use: {names}",
+            option=option,
+            pair=pair,
+            names=shown,
+        )
+        advice = phrase("give {option} once for each pair", option=option)
+        yield clauses((remark, advice)) if "=" in old else remark
+
+
 def _pairs_for(names: Sequence[str], mapped: dict[str, str]) -> tuple[str, ...]:
     return tuple(f"{old}={new}" for old, new in mapped.items() if any(name.casefold() == old for name in names))
 
@@ -157,7 +196,7 @@ def _refused(shown: HostVm, problem: Problem) -> HostVm:
 
 async def _scan(context: NodeContext, request: ScanImportHost, actor: Actor) -> HostVms:
     scan = _Scan(context, request, actor)
-    return HostVms(scan.host, [plan.shown for plan in await scan.run()])
+    return scan.answer([plan.shown for plan in await scan.run()])
 
 
 def _takes_free_address(plan: _Plan) -> bool:
@@ -186,7 +225,7 @@ async def _start(context: NodeContext, request: StartHostImport, actor: Actor) -
             raise
         except Problem as problem:
             items[position] = _refused(shown, problem)
-    return HostVms(scan.host, items)
+    return scan.answer(items)
 
 
 async def _continue(context: NodeContext, command: commands.NextPasses, actor: Actor) -> commands.ContinueHostImport:

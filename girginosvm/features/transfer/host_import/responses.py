@@ -7,6 +7,7 @@ from typing import Literal
 import msgspec
 
 from girginosvm.core.errors import ErrorInfo
+from girginosvm.features.backup.vm_restore.request import Remark
 from girginosvm.features.transfer.vm_import.responses import ImportPreview
 
 
@@ -27,10 +28,11 @@ class HostVm(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostVms(msgspec.Struct, frozen=True):
-    """The chosen VMs of a host."""
+    """The chosen VMs of a host. ``remarks`` name the pairs of ``networks`` and ``pools`` that have had no effect."""
 
     host: str
     items: list[HostVm]
+    remarks: list[Remark] = []
 
 
 class HostImports(msgspec.Struct, frozen=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+import zlib
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -81,12 +82,19 @@ def _checked(name: str) -> str:
 
 
 def _as_name(text: str) -> str:
-    """Return a text as a valid name, or nothing. The dotless i of Turkish has no accent that could be taken off."""
+    """Return a text as a valid name, or nothing if none of its letters is left.
+
+    The dotless i of Turkish has no accent that could be taken off."""
     plain = unicodedata.normalize("NFKD", text.casefold().replace("\N{LATIN SMALL LETTER DOTLESS I}", "i"))
     letters = "".join(letter for letter in plain if not unicodedata.combining(letter))
+    if any(map(str.isalpha, letters)) and not re.search("[a-z]", letters):
+        return ""
     return re.sub(r"[^a-z0-9]+", "-", letters)[:_MAX_NAME].strip("-")
 
 
 def _own_name(vm: ListedVm, uses: Counter[str]) -> str:
-    name = _as_name(vm.name)
-    return name if name and uses[name] <= 1 else _as_name(f"{name[:50] or 'vm'}-{vm.id}")
+    """The ID of a domain of libvirt is its name. If that is in another script, a checksum tells the domains apart."""
+    if (name := _as_name(vm.name)) and uses[name] <= 1:
+        return name
+    number = vm.id if vm.id.isascii() else f"{zlib.crc32(vm.id.encode(errors='replace')):08x}"
+    return _as_name(f"{name[:50] or 'vm'}-{number}")

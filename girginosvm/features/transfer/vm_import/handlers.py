@@ -21,9 +21,10 @@ from girginosvm.core.feature_levels import newest_version
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import commands, local_files, requests
-from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
+from girginosvm.features.transfer.vm_import.fields import ImportChoices, ImportFields, SignInFields
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
 from girginosvm.features.transfer.vm_import.guest.notes import first_notes
+from girginosvm.features.transfer.vm_import.interfaces import map_port_groups
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
 from girginosvm.features.transfer.vm_import.plan import choose_pools
@@ -40,18 +41,20 @@ CONNECT: Final = "import.connect"
 
 async def _preview(context: NodeContext, request: requests.PreviewImport, actor: Actor) -> ImportPreview:
     source, origin, _ = await _describe(context, request, actor)
+    source, choices = await _with_choices(context, source, request)
     safety = Safety(request.firewall, request.protect)
     return await context.read(
-        lambda reader: preview_import(reader, source, request.choices(), origin, request.pools, safety=safety)
+        lambda reader: preview_import(reader, source, choices, origin, request.pools, safety=safety)
     )
 
 
 async def _start(context: NodeContext, command: commands.StartImport, actor: Actor) -> CreateImport:
     source, origin, remote = await _describe(context, command, actor)
+    source, choices = await _with_choices(context, source, command)
     if remote is not None:
         import_credentials(context).keep(origin.ticket, remote)
     return CreateImport(
-        choices=command.choices(),
+        choices=choices,
         origin=origin,
         source=source.for_log(),
         bandwidth_mib_s=command.bandwidth_mib_s,
@@ -63,6 +66,13 @@ async def _start(context: NodeContext, command: commands.StartImport, actor: Act
         nic_places=source.nic_places,
         pools=await context.read(lambda reader: choose_pools(reader, source, command.pools, command.pool)),
     )
+
+
+async def _with_choices(
+    context: NodeContext, source: DescribedVm, request: ImportFields
+) -> tuple[DescribedVm, ImportChoices]:
+    source, pairs = await context.read(lambda db: map_port_groups(db, source, request.networks, request.network))
+    return source, replace(request.choices(), networks=pairs)
 
 
 async def _describe(

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceNic, SourceVm
 from girginosvm.core.errors import Invalid, NotFound, Problem
 from girginosvm.core.texts.messages import Message
@@ -34,16 +35,26 @@ _NONE: Final = "none"
 
 
 class NewInterface(msgspec.Struct, frozen=True, kw_only=True):
-    """``number`` is its position in the source. ``lost`` has the known addresses that do not fit its network."""
+    """``number`` is its position in the source. ``lost`` has the known addresses that do not fit its network.
+
+    ``lost_mac`` is the MAC address of the source, if no guest may have it here."""
 
     number: int
     network: Network
     mac: str
     addresses: tuple[str, ...]
     lost: tuple[str, ...]
+    lost_mac: str = ""
 
     def remarks(self) -> Iterator[Message]:
         """Say where the anti-spoofing filter could cut the guest off."""
+        if self.lost_mac:
+            yield phrase(
+                "interface {number} gets a new MAC address, because {mac} is reserved for hosts and gateways; "
+                "correct DHCP reservations and other settings that name the old address",
+                number=self.number,
+                mac=self.lost_mac,
+            )
         if self.lost:
             yield phrase(
                 "interface {number} cannot use {addresses} in network {network}",
@@ -86,11 +97,48 @@ def plan_interfaces(
         wanted = list(dict.fromkeys(filter(None, map(_plain_address, named or nics[number].addresses))))
         kept = [address for address in wanted if _contains(network, address)][:MAX_SECONDARY_ADDRESSES]
         lost = [address for address in wanted if address not in kept] if prefixes(network) else []
-        mac = _check_mac(db, named_macs[number][-1] if named_macs[number] else nics[number].mac)
+        lost_mac = "" if named_macs[number] else _mac_to_replace(db, nics[number].mac)
+        mac = "" if lost_mac else _check_mac(db, named_macs[number][-1] if named_macs[number] else nics[number].mac)
         interfaces.append(
-            NewInterface(number=number, network=network, mac=mac, addresses=tuple(kept), lost=tuple(lost))
+            NewInterface(
+                number=number, network=network, mac=mac, addresses=tuple(kept), lost=tuple(lost), lost_mac=lost_mac
+            )
         )
     return interfaces
+
+
+@since(level=5, before=lambda db, mac: "")
+def _mac_to_replace(db: Reader | Tx, mac: str) -> str:
+    """Return the MAC address of a source if it is reserved here. Earlier levels refuse the import."""
+    return mac if macs.has_reserved_prefix(mac) else ""
+
+
+def map_port_groups(
+    db: Database, source: DescribedVm, pairs: Sequence[str], other_network: str
+) -> tuple[DescribedVm, tuple[str, ...]]:
+    """Let the name of a whole libvirt network stand for those of its port groups that have no network of their own.
+
+    Returns the source with a remark for each such port group, and the pairs of ``--map-network`` for its interfaces."""
+    if not any(source.whole_networks):
+        return source, tuple(pairs)
+    mapped, remarks = parse_map("networks", pairs, None), []
+    for nic, whole in zip(source.nics, source.whole_networks, strict=True):
+        if not whole or nic.network.casefold() in mapped:
+            continue
+        namesake = None if other_network or _namesake(db, nic) else _namesake(db, SourceNic(network=whole))
+        if name := mapped.get(whole.casefold(), namesake.name if namesake else ""):
+            mapped[nic.network.casefold()] = name
+            remark = phrase(
+                "the port group {name} goes to network {network}, as do the other port groups of {whole}; "
+                "--map-network {name}=NETWORK keeps it separate",
+                name=nic.network,
+                network=name,
+                whole=whole,
+            )
+            remarks += [] if name == _NONE else [remark]
+    only_whole = {name.casefold() for name in source.whole_networks} - {nic.network.casefold() for nic in source.nics}
+    own_pairs = tuple(f"{old}={new}" for old, new in mapped.items() if not (old and old in only_whole))
+    return msgspec.structs.replace(source, remarks=(*source.remarks, *remarks)), own_pairs
 
 
 def _choose_networks(

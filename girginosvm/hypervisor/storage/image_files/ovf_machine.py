@@ -6,19 +6,30 @@ import re
 from typing import Final
 from xml.etree.ElementTree import Element, TreeBuilder
 
-from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.settings import DescribedVm, Settings
 from girginosvm.core.converter.source import SourceNic
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.storage.image_files import ovf
 from girginosvm.hypervisor.storage.image_files.ovf import OvfDisk, local_name, number
-from girginosvm.hypervisor.storage.image_files.ovf_settings import is_left_behind, read_settings
+from girginosvm.hypervisor.storage.image_files.ovf_settings import (
+    REMOVABLE_DRIVES,
+    has_setting,
+    is_left_behind,
+    lose_unknown_details,
+    read_settings,
+)
 from girginosvm.hypervisor.storage.qcow2 import MAX_VIRTUAL, unsafe_image_error
 
 # Values of ResourceType and of OSType in the CIM schema.
 _PROCESSOR, _MEMORY, _ETHERNET, _DISK = 3, 4, 10, 17
-_REMOVABLE_DRIVES: Final = (14, 15, 16)
+_ITEMS: Final = ("item", "storageitem", "ethernetportitem")
+# The bus of a controller. 20 is any other controller, and its subtype says which.
+_BUSES: Final = {5: "ide", 6: "scsi", 20: "sata"}
 _WINDOWS_TYPES: Final = frozenset({58, 67, *range(69, 78), 103, 105})
 _MAX_DEVICES: Final = 256
+_MAX_ITEMS: Final = 4 * _MAX_DEVICES  # of all sizes together
+_MAX_NAMED_SIZES: Final = 12
 _MAX_NAME_CHARS: Final = 200
 _TRUE: Final = ("true", "1")
 _SECURE_BOOT_KEYS: Final = ("bootoptions.efisecurebootenabled", "uefi.secureboot.enabled")
@@ -33,16 +44,16 @@ def parse_machine(data: bytes) -> tuple[DescribedVm, tuple[OvfDisk, ...]]:
     if len(systems) != 1:
         raise unsafe_image_error(f"the OVF describes {len(systems)} VMs instead of one; export each VM by itself")
     system = systems[0]
-    items = _items(root, system)
+    items = _choose_size(root, system)
     if max(len(items), len(list(root.iter("disk")))) > _MAX_DEVICES:
         raise unsafe_image_error(f"the OVF has more than {_MAX_DEVICES} devices")
     keys = {each.get("key", "").lower(): each.get("value", "").lower() for each in system.iter()}
     is_uefi = ovf.parse_ovf(data).firmware == "uefi"
     adapters = [each for each in system.findall("machine/hardware/network/adapter") if each.get("enabled") in _TRUE]
     adapters, cards = adapters[:_MAX_DEVICES], [each for each in items if _kind(each) == _ETHERNET]
-    links = [each.get("cable", "") for each in adapters] or [_text(each, "automaticallocation") for each in cards]
+    links = [each.get("cable", "") for each in adapters] or list(map(_link, cards))
     settings = read_settings(system, [link.lower() not in ("false", "0") for link in links])
-    lost = [_printable(_text(each, "elementname") or _text(each, "caption")) for each in filter(is_left_behind, items)]
+    _note_items(settings, items, is_windows=_is_windows(system))
     vm = DescribedVm(
         platform="ovf",
         name=_printable(_text(system, "name") or system.get("id", "")),
@@ -55,7 +66,8 @@ def parse_machine(data: bytes) -> tuple[DescribedVm, tuple[OvfDisk, ...]]:
         disks=(),
         nics=_virtualbox_nics(adapters) or tuple(map(_nic, cards)),
         remarks=(
-            *(phrase("the device {name} is not imported", name=name or "?") for name in lost),
+            *_size_remarks(root),
+            *(phrase("the device {name} is not imported", name=_name(each)) for each in items if is_left_behind(each)),
             *settings.remarks(),
         ),
         kept=settings.kept,
@@ -98,16 +110,82 @@ def _default_size(root: Element) -> str | None:
     return sizes[0].get("id") if sizes else None
 
 
-def _items(root: Element, system: Element) -> list[Element]:
-    """An appliance may offer hardware for several hypervisors, and several sizes. This takes the default ones."""
-    size = _default_size(root)
-    return [
-        each
-        for each in next(system.iter("virtualhardwaresection"), system).iter()
-        if each.tag in ("item", "storageitem", "ethernetportitem")
-        and each.get("bound", "normal") == "normal"
-        and (not each.get("configuration") or size in each.get("configuration", "").split())
+def _size_remarks(root: Element) -> list[Message]:
+    chosen = _default_size(root)
+    others = [
+        _printable(each.get("id", "")) for each in root.findall(".//configuration[@id]") if each.get("id") != chosen
     ]
+    remark = phrase(
+        "the VM gets the size {name} of the OVF, and not: {names}",
+        name=_printable(chosen or ""),
+        names=", ".join(others[:_MAX_NAMED_SIZES]),
+    )
+    return [remark] if others else []
+
+
+def _choose_size(root: Element, system: Element) -> list[Element]:
+    """Remove the devices and disks that only other sizes have from the document, and return the remaining devices.
+
+    An appliance may offer hardware for several hypervisors, and several sizes. This takes the default ones."""
+    size, section = _default_size(root), next(system.iter("virtualhardwaresection"), system)
+    items = [each for each in section.iter() if each.tag in _ITEMS]
+    if len(items) > _MAX_ITEMS:
+        raise unsafe_image_error(f"the OVF has more than {_MAX_DEVICES} devices")
+    normal = [each for each in items if each.get("bound", "normal") == "normal"]
+    chosen = [each for each in normal if not each.get("configuration")]
+    for item in (each for each in normal if size in each.get("configuration", "").split()):
+        if (general := next((each for each in chosen if _is_same_device(each, item)), None)) is None:
+            chosen.append(item)
+        else:
+            own = {(each.tag, each.get("key")) for each in item}
+            general[:] = [*(each for each in general if (each.tag, each.get("key")) not in own), *item]
+    unused = set(items).difference(chosen)
+    unused_disks = set(map(_disk_id, unused)).difference(map(_disk_id, chosen), [""])
+    unused.update(disk for disk in root.iter("disk") if disk.get("diskid") in unused_disks)
+    for parent in [each for each in root.iter() if not unused.isdisjoint(each)]:
+        parent[:] = [each for each in parent if each not in unused]
+    return [each for each in items if each not in unused]
+
+
+def _is_same_device(general: Element, item: Element) -> bool:
+    """Items with one InstanceID are one device. Some programs repeat an ID for devices of other kinds."""
+    instance = _text(item, "instanceid")
+    return bool(instance) and instance == _text(general, "instanceid") and _kind(item) in (0, _kind(general))
+
+
+def _disk_id(item: Element) -> str:
+    return _text(item, "hostresource").rpartition("/")[2]
+
+
+def _name(item: Element) -> str:
+    return _printable(_text(item, "elementname") or _text(item, "caption")) or "?"
+
+
+def _link(card: Element) -> str:
+    is_off = has_setting(card, "connectable.startconnected", "false")
+    return "false" if is_off else _text(card, "automaticallocation")
+
+
+def _note_items(settings: Settings, items: list[Element], *, is_windows: bool) -> None:
+    """Say what changes for the devices that the VM gets."""
+    by_instance = {_text(each, "instanceid"): each for each in items}
+    for item in (each for each in items if not is_left_behind(each)):
+        lose_unknown_details(settings, item, _name(item))
+    for item in [each for each in items if _kind(each) == _PROCESSOR][:1]:
+        vcpu, cores = (number(_text(item, name)) for name in ("virtualquantity", "corespersocket"))
+        if cores:
+            settings.note_sockets(vcpu, cores, is_windows=is_windows)
+    disks = [each for each in items if _kind(each) == _DISK]
+    shared = (each for each in disks if has_setting(each, "backing.sharing", "sharingmultiwriter"))
+    settings.note_shared_disks(list(map(_name, shared)))
+    settings.note_devices(
+        (_bus(by_instance.get(_text(each, "parent"), each)) for each in disks),
+        (_text(each, "resourcesubtype") for each in items if _kind(each) == _ETHERNET),
+    )
+
+
+def _bus(controller: Element) -> str:
+    return "nvme" if "nvme" in _text(controller, "resourcesubtype").lower() else _BUSES.get(_kind(controller), "")
 
 
 def _memory_bytes(item: Element) -> int:
@@ -156,7 +234,7 @@ def _disks(root: Element, items: list[Element]) -> tuple[OvfDisk, ...]:
     """The order is by the kind of controller, its number, and the place on it. Unattached disks come last."""
     files = {each.get("id", ""): each.attrib for each in root.iter("file") if each.get("href")}
     disks = list(root.iter("disk"))
-    drives = {_text(each, "hostresource").rpartition("/")[2]: each for each in items if _text(each, "hostresource")}
+    drives = {_disk_id(each): each for each in items if _text(each, "hostresource")}
     known = {disk.get("diskid") for disk in disks}
     for name, drive in drives.items():
         if name not in known and _kind(drive) == _DISK:
@@ -167,7 +245,7 @@ def _disks(root: Element, items: list[Element]) -> tuple[OvfDisk, ...]:
     for disk in disks:
         if (item := drives.get(disk.get("diskid", ""))) is None:
             places.append(((_MAX_DEVICES, 0, 0), disk))
-        elif _kind(item) not in _REMOVABLE_DRIVES and "nvdimm" not in _text(item, "resourcesubtype").lower():
+        elif _kind(item) not in REMOVABLE_DRIVES and "nvdimm" not in _text(item, "resourcesubtype").lower():
             controller = controllers.get(_text(item, "parent"), item)
             kinds.append(_kind(controller))
             bus, unit = number(_text(controller, "address")), number(_text(item, "addressonparent"))

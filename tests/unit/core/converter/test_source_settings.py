@@ -5,7 +5,7 @@ from xml.etree.ElementTree import fromstring
 import msgspec
 import pytest
 
-from girginosvm.core.converter.settings import Settings, one_of
+from girginosvm.core.converter.settings import Known, Settings
 from girginosvm.core.host.host_types import Link
 from girginosvm.daemon.converter import esxi_settings, libvirt_settings, proxmox_settings
 from girginosvm.features.vm.hardware.commands import ChangeVm
@@ -42,7 +42,7 @@ def test_kept_labels_are_valid_for_vm_set():
 
 def test_many_and_long_names_give_a_short_remark_that_counts_the_rest():
     settings = Settings()
-    settings.lose_unknown({f"{number}{'a' * 10**4}": "secret" for number in range(100)}, one_of("name"))
+    settings.lose_unknown({f"{number}{'a' * 10**4}": "secret" for number in range(100)}, Known("name"))
     assert (said(settings).endswith(", +40"), len(said(settings)) < 4000) == (True, True)
 
 

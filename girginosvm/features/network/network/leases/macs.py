@@ -27,6 +27,11 @@ def generate(tx: Tx, vm: str, nic: int) -> str:
     raise ResourceExhausted("macs-exhausted", phrase("no free MAC address was found in 256 attempts"))
 
 
+def has_reserved_prefix(mac: str) -> bool:
+    """Return whether a MAC address is in a range that no guest may use."""
+    return mac.lower().startswith(_RESERVED_PREFIXES)
+
+
 def check_chosen(tx: Database, text: str, *, present: str = "") -> str:
     """Return a MAC address in its usual spelling, if it is free or the ``present`` one of the interface.
 
@@ -41,7 +46,7 @@ def check_chosen(tx: Database, text: str, *, present: str = "") -> str:
         raise Invalid("mac-invalid", detail, errors=(field_error("/mac", detail),)) from error
     if mac == present:
         return mac
-    if mac.startswith(_RESERVED_PREFIXES) or tx.one("SELECT 1 FROM pin WHERE instr(macs, ?)", (mac,)):
+    if has_reserved_prefix(mac) or tx.one("SELECT 1 FROM pin WHERE instr(macs, ?)", (mac,)):
         detail = phrase("the MAC address {mac} is reserved for hosts and gateways; choose another one", mac=mac)
         raise Invalid("mac-invalid", detail, errors=(field_error("/mac", detail),))
     holder = tx.value(

@@ -20,6 +20,14 @@ def test_names_become_valid_and_distinct():
     assert [vm.name for vm in chosen()] == expected
 
 
+def test_name_in_another_script_is_not_reduced_to_its_digits():
+    names = ("Сервер 1С", "数据库01", "服务器01", "2024", "Сервер db")
+    listed = [ListedVm(str(n), name, str(n)) for n, name in enumerate(names, 5)]
+    assert [vm.name for vm in chosen(listed)] == ["vm-5", "vm-6", "vm-7", "2024", "db"]
+    of_libvirt = [vm.name for vm in chosen([ListedVm(name, name, name) for name in names[:3]])]
+    assert (len(set(of_libvirt)), {name[:3] for name in of_libvirt}) == (3, {"vm-"})
+
+
 def test_vms_are_found_by_id_or_name_and_come_in_the_given_order():
     found = chosen(vms=(" DB.example.org = Shop,101,", "101"), addresses=("104=192.0.2.4", "104=1=2001:db8::4"))
     assert [vm[1:] for vm in found] == [("shop", ("192.0.2.4", "1=2001:db8::4")), ("web-101", ())]

@@ -18,6 +18,7 @@ from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.transfer.vm_import.commands import FinishImport, StartImport
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.handlers import HANDLERS
+from girginosvm.features.transfer.vm_import.interfaces import map_port_groups
 from girginosvm.features.transfer.vm_import.preview import preview_import
 from girginosvm.features.transfer.vm_import.reports import CreateImport, ReportImport
 from girginosvm.features.transfer.vm_import.requests import PreviewImport, RelayImportCredentials
@@ -97,6 +98,22 @@ def test_source_that_no_vm_can_be_is_refused(engine):
     for changes in ({"vcpu": -1}, {"memory_bytes": 2**62}, {"disks": SOURCE.disks * 17}, {"nics": SOURCE.nics * 9}):
         assert refusal(engine, replace(SOURCE, **changes)) == "import-unsupported"
     assert refusal(engine, replace(SOURCE, nics=SOURCE.nics * 2)) == "mac-taken"
+
+
+def test_reserved_mac_address_of_the_source_is_replaced_with_a_note(engine):
+    source = replace(SOURCE, nics=(SourceNic(network="vmbr0", mac="fe:3a:10:22:33:44"),))
+    assert refusal(engine, source, macs=("fe:3a:10:22:33:44",)) == "mac-invalid"
+    preview = preview_import(engine.reader, DescribedVm(**asdict(source)), choose(engine), ORIGIN)
+    assert "gets a new MAC address, because fe:3a:10:22:33:44" in str(preview.remarks)
+    assert [nic.mac[:8] for nic in interfaces_of(engine.reader, start(engine, source))] == ["52:54:00"]
+
+
+def test_name_of_a_libvirt_network_stands_for_its_port_groups(engine):
+    nics = tuple(SourceNic(network=name) for name in ("trunk.dmz", "trunk.office", "br0"))
+    source = DescribedVm(**asdict(replace(SOURCE, nics=nics)), whole_networks=("trunk", "trunk", ""))
+    source, pairs = map_port_groups(engine.reader, source, ("trunk=lan", "trunk.dmz=none", "br0=none"), "")
+    assert source.remarks[-1].text.startswith("the port group trunk.office goes to network lan")
+    assert len(interfaces_of(engine.reader, start(engine, source.for_log(), networks=pairs))) == 1
 
 
 def test_quota_applies(engine):

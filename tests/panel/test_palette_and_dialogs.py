@@ -88,7 +88,7 @@ def test_refusal_names_the_field_and_not_the_option(open_panel: OpenPanel) -> No
     rewrite = """text => import("/components/forms/fields.js").then(
       ({ withFieldNames }) => withFieldNames(text, document.querySelector("dialog")))"""
     label = page.locator("label[for=f-duration]").inner_text()
-    text = "give --for or --other: girginosvm alert silence create --duration 2h"
+    text = "give --duration or --other: girginosvm alert silence create --duration 2h"
     assert page.evaluate(rewrite, text) == f"give “{label}” or --other: girginosvm alert silence create --duration 2h"
     refusal = {"code": "alert-invalid", "detail": "refused", "hint": "shorten --duration"}
     page.route("**/v1/alert-silences", lambda route: route.fulfill(status=422, json=refusal))

@@ -2126,6 +2126,7 @@ export default {
   "start the VM first; or discard the memory, which is like a power failure for the guest: girginosvm vm hibernate {name} --discard-memory": "önce sanal makineyi başlatın ya da belleği silin; bu, konuk için elektrik kesintisi gibidir: girginosvm vm hibernate {name} --discard-memory",
   "VM {name} is being hibernated": "{name} sanal makinesi hazırda bekletmeye alınıyor",
   "the saved guest has nested virtualization, which VM {name} may no longer use": "kayıtlı konukta iç içe sanallaştırma var, ancak {name} sanal makinesi artık bunu kullanamaz",
+  "VM {name} is paused, so it cannot run a command": "{name} sanal makinesi duraklatıldığı için komut çalıştıramaz",
   "VM {name} is paused, and this change needs a running guest": "{name} sanal makinesi duraklatılmış; bu değişiklik için konuğun çalışması gerekir",
   "VM {name} is paused, but not by a user ({why})": "{name} sanal makinesi, bir kullanıcının isteğinden başka bir nedenle duraklatılmış ({why})",
   "VM {name} is not running": "{name} sanal makinesi çalışmıyor",

@@ -85,6 +85,8 @@ def _is_unwatched(answer: dict[str, Any], invocation: Invocation) -> bool:
 
 
 def _is_news(key: str, item: Any) -> bool:
+    if (key, item) == ("copy_keep", "same"):  # the default, which a policy has even if it makes no copies
+        return False
     return cells.is_row_list(item) or key not in _NOT_REPEATED
 
 

@@ -77,10 +77,19 @@ _USUAL: Final[dict[str, Any]] = {
     "nic_model": "virtio",
     "overcommit_percent": 100,
 }
+_SOURCES: Final = {
+    "project": "default of the project",
+    "plan": "default of the plan",
+    "cluster": "default of the cluster",
+    "network": "preset of the network",
+    "only-one": "the only one that can be used",
+}
 
 
 def choose_fields(command: str, value: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of an object that a terminal shows, with its ID behind the others."""
+    if command == "vm defaults show":
+        return _defaults_with_sources(value)
     if command == "storage pool show":
         shared = value.get("shared") or {}
         value = value | shared | ({"tried_at": shared["fence_at"]} if shared else {})
@@ -95,3 +104,18 @@ def choose_fields(command: str, value: dict[str, Any]) -> dict[str, Any]:
     if chosen.get("step") == chosen.get("state"):
         chosen.pop("step", None)
     return chosen
+
+
+def _defaults_with_sources(defaults: dict[str, Any]) -> dict[str, str]:
+    """Return all four defaults of a new VM, each with its source, even if none is set."""
+
+    def line(name: str, text: str) -> str:
+        source = defaults["sources"].get(name)
+        return f"{text} ({_SOURCES.get(source, source)})" if source else text
+
+    return {
+        "pool": line("pool", defaults["pool"] or "no default; `vm create` needs --pool"),
+        "network": line("network", defaults["network"] or "no default; `vm create` needs --network"),
+        "firewall": line("firewall", defaults["firewall"] or "the preset of the VM's network"),
+        "protection": line("protect", "on" if defaults["protect"] else "off"),
+    }

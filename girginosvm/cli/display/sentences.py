@@ -27,7 +27,8 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm cloud-init set": "The user-data of {vm} was stored. The next rebuild uses it.",
     "vm convert": "{vm} is now an ordinary VM[ and {status}].",
     "vm create": {"status": "{name} {status}.", "": "{name} was created[ on {node}]."},
-    "vm defaults set": "The defaults for new VMs were changed.",
+    "vm defaults set": "The defaults for new VMs were changed.[ Pool: {pool}.][ Network: {network}.]"
+    "[ Firewall: {firewall}.][ Protection: {protection}.]",
     "vm delete": {"purge": "{vm} was deleted with its disks.", "": "{vm} was deleted."},
     "vm disk add": "{vm} has a new disk of {size_gb}.[ {reboot}]",
     "vm disk attach": {
@@ -137,19 +138,24 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     "net forward add": "The port forward {name} leads to {vm}.",
     "net forward rm": "The port forward {name} was deleted.",
     "net forward set": "The port forward {name} was changed.",
-    "net pool add": "The network {name} was created[ with {cidr}] on {bridge}.[ Its firewall preset is {firewall}.]",
+    "net pool add": "The network {name} was created[ with {cidr}] on {bridge}."
+    "[ It has the firewall preset `{firewall}`.]",
     "net pool import": "The networks of the file were created.",
     "net pool rm": "The network {network} was deleted.",
     "net pool set": "The network {network} was changed.",
     "rdns set": {"name": "The reverse DNS name of {address} is {name}.", "": "{address} has no reverse DNS name."},
-    "vpc create": "The VPC {name} was created with {cidr}.[ Its firewall preset is {firewall}.]",
+    "vpc create": "The VPC {name} was created with {cidr}.[ It has the firewall preset `{firewall}`.]",
     "vpc rm": "The VPC {vpc} was deleted.",
     "storage disk delete": "The disk {path}[ on {node}] was deleted with its data.",
     "storage disk forget": "The disk[ {path}] is no longer listed. Its data stays[ on {node}].",
     "storage pool accept": "The storage pool {pool} now uses the new disk of {node}.",
     "storage disk retain": "The disk {path} is now a retained disk. To delete it: "
     "girginosvm storage disk delete {path}",
-    "storage pool add": "The storage pool {name} was created.",
+    "storage pool add": {
+        "fence=proved": "The storage pool {name} was created. Its fence is {fence}: the pool can keep a failed host "
+        "from writing, which a failover needs.",
+        "": "The storage pool {name} was created.",
+    },
     "storage pool check": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
     "storage pool claim": "The storage pool {pool} now belongs to this cluster.",
     "storage pool set": "The storage pool {pool} was changed. Running guests keep the old user and key until they are "
@@ -314,14 +320,14 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup key rotate": "The recovery key {id} was created.",
     "backup key set": "The setting for rotations of the recovery key was stored.",
     "placement rule create": "The placement rule {name} was created.[ It selects {selection}.] "
-    "VMs now: {selected_vms}; state: {state}[ ({detail})].",
+    "VMs selected now: {selected_vms}; state: {state}[ ({detail})].",
     "placement rule delete": "The placement rule {name} was deleted. Its VMs stay where they are.",
     "placement rule set": "The placement rule {name} was changed.[ It selects {selection}.] "
-    "VMs now: {selected_vms}; state: {state}[ ({detail})].",
+    "VMs selected now: {selected_vms}; state: {state}[ ({detail})].",
     "backup policy rm": "The backup policy {policy} was deleted. Its backups stay.",
     "backup policy run": "The backup policy {name} has begun. To follow it: girginosvm backup policy show {name}",
     "backup policy set": "The backup policy {name} was stored.[ It selects {selection}.] "
-    "VMs now: {selected_vms}.[ It runs next at {next_at}.]",
+    "VMs selected now: {selected_vms}.[ It runs next at {next_at}.]",
     "backup report set": "The report on backups was set for channel {name}.[ The next one is sent at {next_at}.]",
     "backup rm": (
         "The backup {name} was deleted. To see whether it can be brought back: girginosvm vm backup list --deleted"

@@ -71,7 +71,13 @@ def _write_nested(command: str, name: str, rows: list[dict[str, Any]], out: IO[s
         cells.write_texts(rows, (), "says", "", out, True)
     else:
         names = NESTED_FIELDS.get((command, name)) or NESTED_COLUMNS.get(name)
-        _write_rows([cells.mark_row(row) for row in rows], names or _with_id_last(rows[0]), out)
+        _write_rows([_mark_nested(name, row) for row in rows], names or _with_id_last(rows[0]), out)
+
+
+def _mark_nested(name: str, row: dict[str, Any]) -> Any:
+    """Mark a row of an unreachable node. Such a node is still a member, so its state is not put into the past."""
+    marked = cells.mark_row(row)
+    return marked | {"state": "unreachable"} if name == "members" and marked.get("state") == "was member" else marked
 
 
 def _write_rows(

@@ -113,7 +113,7 @@ MESSAGES: Final = {
     "ha.disarmed": "automatic failover is off for the cluster",
     "ha.not-replicated": "no other node has a copy of its disks",
     "ha.not-wanted": "protection is off for this VM",
-    "ha.soon": "the VM gets a standby node as soon as the VM and its node have no other work",
+    "ha.soon": "the VM gets a standby node once the current changes on its node have ended",
     "ha.no-other-node": "the VM gets a standby node as soon as the cluster has another node",
     "ha.waits": "the VM waits for a standby node: {why}",
     "ha.copying": "the disks of the VM are being copied to {standby}",
@@ -133,7 +133,7 @@ MESSAGES: Final = {
     "ha.standby-booted": "{standby} has booted since the copies were last connected, so its copy may lack the last "
     "writes; start {node}, or, if that host is off, run: girginosvm vm recover --from-replica VM",
     "ha.degraded": "the copy on {node} is not up to date, so the VM depends on the one on {standby}",
-    "ha.few-nodes": "too few voting nodes are online: one more failure would end the quorum; a witness counts",
+    "ha.few-nodes": "too few voting nodes are online: one more failure would end the quorum",
     "ha.unsuitable": "{standby} {why}",
     "ha.no-lease": "{node} has no lease from {standby} yet; if this lasts, check the service girginosvm-guard and UDP "
     "port 1995 on both",

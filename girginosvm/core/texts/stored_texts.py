@@ -30,6 +30,7 @@ STORED_TEXTS: Final = {
     "step.image": "image {image} is being copied from {node}",
     "step.image-fails": "image {image} cannot be copied yet: {why}",
     "step.again": "{why}; it is tried again",
+    "ha.few-nodes": "too few voting nodes are online: one more failure would end the quorum; a witness counts",
     "ha.outdated": "the copy on {standby} may lack its last writes",
     "level.all": "every node that counts supports feature level {level}",
     "level.passed-over": "not heard of for long, and passed over: {names}",

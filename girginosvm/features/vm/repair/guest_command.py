@@ -101,7 +101,7 @@ class RecordGuestCommand(Command, frozen=True, kw_only=True):
             detail = phrase("VM {name} belongs to a customer, so no command can be run in it from here", name=vm.name)
             raise Forbidden("permission-missing", detail, hint=phrase("ask the customer to run it"))
         if tx.one("SELECT 1 FROM vm_pause WHERE vm = ?", (vm.id,)):
-            detail = phrase("VM {name} is paused, and this change needs a running guest", name=vm.name)
+            detail = phrase("VM {name} is paused, so it cannot run a command", name=vm.name)
             raise Conflict("vm-paused", detail, hint=f"girginosvm vm resume {vm.name}")
         require_agent(tx, vm)
         text = event_text("vm.command-asked", name=vm.name, user=self.user, program=self.program)

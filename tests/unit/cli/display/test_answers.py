@@ -109,3 +109,20 @@ def test_values_are_not_read_as_parts_of_the_sentence() -> None:
     facts = {"name": "[{role}]\x1b[2J", "role": "admin", "node": ""}
     assert answers.fill("{name} is {role}[ on {node}].", facts) == "[{role}]\\x1b[2J is admin."
     assert answers.fill("{name} is on {node}.", facts) == ""
+
+
+def test_changed_defaults_are_all_named(agent: Any, run_cli: Callable[..., Any]) -> None:
+    agent.on(CHANGES["vm defaults set"]["method"], "/v1/vm-defaults", (200, {"network": "public", "protection": "on"}))
+    result = run_cli("vm defaults set --network public --protection on", terminal=True)
+    assert result.stdout == "The defaults for new VMs were changed. Network: public. Protection: on.\n"
+
+
+@pytest.mark.parametrize(("retention", "is_shown"), [("same", False), ("daily=7", True)])
+def test_retention_of_copies_is_shown_only_if_it_differs(
+    agent: Any, run_cli: Callable[..., Any], retention: str, is_shown: bool
+) -> None:
+    policy = {"name": "nightly", "selected_vms": 1, "copy_keep": retention}
+    agent.on(CHANGES["backup policy set"]["method"], "/v1/backup-policies", (200, policy))
+    agent.on("GET", "/v1/backup-policies/nightly", (200, policy))
+    result = run_cli("backup policy set nightly --cron @daily", terminal=True)
+    assert (result.code, retention in result.stdout) == (0, is_shown)

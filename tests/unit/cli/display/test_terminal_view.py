@@ -1,12 +1,13 @@
 """Labels, units and chosen fields on a terminal."""
 
+import io
 import re
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from girginosvm.cli.display import chosen_fields, labels
+from girginosvm.cli.display import chosen_fields, labels, terminal_view
 from girginosvm.cli.display.columns import COLUMNS
 from girginosvm.features.backup.cluster_restore.responses import MissingVm, RestoreStatus
 from girginosvm.features.registry import REGISTRY
@@ -88,3 +89,20 @@ def test_next_page_of_vms_keeps_their_order(agent: Any, run_cli: Callable[..., A
     result = run_cli("vm list --limit 1", terminal=True)
     assert result.stdout.splitlines()[1].split()[:2] == ["web01", "shop"]
     assert "--sort name --cursor c" in result.stderr
+
+
+def test_defaults_are_shown_with_their_sources_even_if_none_is_set(agent: Any, run_cli: Callable[..., Any]) -> None:
+    none = {"pool": "", "network": "", "firewall": "", "protect": False, "sources": {}, "cluster": {}}
+    agent.on("GET", "/v1/vm-defaults", (200, none))
+    shown = run_cli("vm defaults show", terminal=True).stdout
+    assert ("needs --pool" in shown, "needs --network" in shown, "Protection: off" in shown) == (True, True, True)
+    some = none | {"pool": "vms", "protect": True, "sources": {"pool": "cluster", "protect": "plan"}}
+    agent.on("GET", "/v1/vm-defaults", (200, some))
+    shown = run_cli("vm defaults show", terminal=True).stdout
+    assert ("vms (default of the cluster)" in shown, "on (default of the plan)" in shown) == (True, True)
+
+
+def test_unreachable_node_is_not_called_a_former_member() -> None:
+    out = io.StringIO()
+    terminal_view.write_fields({"members": [{"name": "h3", "state": "member", "heard": False}]}, out)
+    assert out.getvalue().splitlines()[-1].split()[:2] == ["h3", "unreachable"]

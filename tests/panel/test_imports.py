@@ -1,5 +1,6 @@
 """The wizard and the list of imports, on a real node with a fake host. Workers and the SSH server are real."""
 
+import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -266,3 +267,60 @@ def test_whole_host_is_ticked_tried_and_finished(
         press(page, f"Cancel all… {host}")
         submit(page, typed=host.partition("//")[2])
         node.wait_for("/v1/vms", lambda vms: sorted(vm["name"] for vm in vms["items"]) == ["shop", "vm101"])
+
+
+@pytest.mark.soak
+def test_table_has_the_address_and_the_firewall_of_each_vm(
+    chromium: Browser, source: SourceHost, node: Node, tmp_path: Path
+) -> None:
+    prefix = node.call("GET", "/v1/networks/default")["cidr"].rpartition(".")[0]
+    for vmid in (100, 101, 102):
+        text = f"auto ens18\niface ens18 inet static\n address {prefix}.{vmid}/24\n"
+        content = json.dumps({"files": {"/etc/network/interfaces": text}}).encode() if vmid < 102 else b"unreadable"
+        (disk := tmp_path / f"{vmid}.raw").write_bytes(content.ljust(DISK_BYTES, b"\0"))
+        source.add_numbered_vm(vmid, disk)
+    source.set_running(True)
+    with panel_sessions(chromium, node) as open_panel:
+        page, phone = open_panel("#/machines/imports/new"), open_panel("#/machines/imports/new", "admin", LOOKS[1])
+        for each in (page, phone):
+            scan_host(each, source)
+            each.locator(".import-preview > .checkbox input").check()
+            each.get_by_label("vmbr0", exact=True).select_option("default")
+            each.locator("[name=vm-addresses]").nth(1).fill(f"{prefix}.50")
+            each.locator("[name=vm-firewall]").nth(0).select_option("web")
+            each.locator("[name=vm-firewall]").nth(1).select_option("locked")
+            each.locator(".imports [type=submit]").click()
+            expect(each.locator(".import-table .status-note:visible")).to_have_count(3, timeout=WORK_MS)
+        rows = page.locator(".import-table tbody tr")
+        expect(rows.nth(0).get_by_text("cannot find or assign will be blocked")).to_be_visible()
+        expect(rows.nth(1).get_by_text("It will accept no incoming connection.")).to_be_visible()
+        for each, name in ((page, "import-table"), (phone, "import-table-phone")):
+            each.locator(".import-table").evaluate("table => table.scrollIntoView()")
+            assert check(each, name) == []
+        press(page, "Start import")
+        expect_text(page, "Waiting for you: 3")
+        found, differs, unread = (rows.filter(has_text=f"vm{vmid}") for vmid in (100, 101, 102))
+        expect(found.locator("td").nth(1)).to_contain_text(f"{prefix}.100")
+        expect(found.locator("td").nth(2)).to_contain_text("Web: TCP 80, 443")
+        expect(differs.get_by_text(f"vm nic set vm101 --nic 0 --address {prefix}.101")).to_be_visible()
+        expect(unread.get_by_text("enter it here, or it will be blocked")).to_be_visible()
+        assert check(page, "import-table-waiting") == []
+        phone.evaluate("location.hash = '#/machines/imports'")
+        expect_text(phone, "Sabit bir adres engelleniyor.")
+        phone.locator(".status-note.fault").evaluate("note => note.scrollIntoView({block: 'center'})")
+        assert check(phone, "import-table-waiting-phone") == []
+
+        press(page, "Finish… vm101")
+        expect(page.locator("dialog")).to_contain_text("A fixed address is blocked.")
+        page.keyboard.press("Escape")
+        press(page, "Change address… vm101, Interface 0")
+        expect(page.locator("#f-address")).to_have_value(f"{prefix}.101")
+        assert check(page, "import-address") == []
+        submit(page)
+        expect(differs).not_to_contain_text("A fixed address is blocked.")
+        press(page, "Change firewall… vm101")
+        expect(page.locator("dialog")).to_be_visible()
+        assert check(page, "import-firewall") == []
+        submit(page)
+        expect(differs.locator("td").nth(2)).to_contain_text("SSH only")
+        assert node.call("GET", "/v1/vms/vm101")["nics"][0]["address"] == f"{prefix}.101"

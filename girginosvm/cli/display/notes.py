@@ -14,6 +14,7 @@ _WITH_WARNINGS: Final = (
     "witness add",
     "vm set",
     "vm start",
+    "vm import show",
     "vm rebuild",
     "vm snapshot revert",
     "vm backup restore",
@@ -42,7 +43,8 @@ def without_needless_fields(command: str, result: Any) -> Any:
         return {name: item for name, item in result.items() if name not in ("reach", "reaches")}
     if not isinstance(result, dict) or command not in (*_WITH_WARNINGS, "vm order rm"):
         return result
-    return {name: item for name, item in result.items() if name != "warnings" and (name != "repeat" or item)}
+    hidden = ("warnings", "warnings_said") if command == "vm import show" else ("warnings",)
+    return {name: item for name, item in result.items() if name not in hidden and (name != "repeat" or item)}
 
 
 def selection_line(selection: str, count: int, filter_text: str = "") -> str:

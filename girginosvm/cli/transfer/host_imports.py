@@ -106,6 +106,9 @@ def _print_notes(vms: Sequence[Row], invocation: Invocation, console: Console) -
         names["Problem with", vm["problem"]["detail"]].append(vm["name"])
     if invocation.is_table:
         console.print_paragraphs([f"{kind} {', '.join(listed)}: {text}." for (kind, text), listed in names.items()])
+        for vm in vms:
+            for warning in vm.get("warnings", ()):  # it ends with a command, which must stay on one line
+                console.print_message(f"Warning for {vm['name']}: {warning}")
 
 
 class _Run:
@@ -115,7 +118,7 @@ class _Run:
         self._invocation, self._client, self._console = invocation, client, console
         self._host, self._vms = host, vms
         self._seen: dict[str, Row] = {}
-        self._old_remarks: dict[str, int] = {}
+        self._old_remarks: dict[str, list[Row]] = {}
 
     def follow(self, refused: list[Row]) -> int:
         """Wait, print the result, and return the exit code. Raises CliError if any VM has a problem."""
@@ -168,7 +171,7 @@ class _Run:
     def _look(self) -> None:
         found = {each["id"]: each for each in _imports_from(self._host, self._client)}
         for vm, now in ((vm, found[vm]) for vm in self._vms if vm in found):
-            self._old_remarks.setdefault(vm, len(now["remarks"]))
+            self._old_remarks.setdefault(vm, now["remarks"])
             if self._seen.get(vm, now)["state"] != now["state"]:
                 self._console.print_message(f"{now['name']}: {now['state']}")
             if self._invocation.command["name"].endswith("finish") and not (now["is_last_pass"] or now["problem"]):
@@ -198,7 +201,10 @@ class _Run:
             for each in (*imports, *refused)
         ]
         console.print_result({"items": rows}, invocation)
-        news = [each | {"remarks": each["remarks"][self._old_remarks[each["id"]] :]} for each in imports]
+        news = [
+            each | {"remarks": [new for new in each["remarks"] if new not in self._old_remarks[each["id"]]]}
+            for each in imports
+        ]
         _print_notes([*news, *(each | {"preview": None} for each in refused)], invocation, console)
         if len(waiting := self._having("waiting")) > 1:
             console.print_message(f"Expected pause if all are finished together: {pause_text(waiting)}.")

@@ -294,3 +294,5 @@ def _print_remarks(value: dict[str, Any], invocation: Invocation, console: Conso
     console.stdout.flush()
     for remark in value["remarks"] if invocation.is_table else ():
         console.print_message(f"Note: {remark['says']}.")
+    for warning in value.get("warnings", ()) if invocation.is_table else ():  # previews and older nodes have none
+        console.print_message(f"Warning: {warning}")

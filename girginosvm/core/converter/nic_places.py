@@ -19,6 +19,7 @@ class NicPlace(msgspec.Struct, frozen=True, kw_only=True):
 
 def proxmox_place(index: int, model: str, *, is_q35: bool) -> NicPlace:
     """Return the place of ``net<index>``. The first six are in slots 18 to 23, and the others behind a bridge."""
+    names: tuple[str, ...]
     if index < 6:
         slot = 18 + index
         names = (f"enp6s{slot}", f"ens{slot}") if is_q35 else (f"ens{slot}", f"enp0s{slot}")

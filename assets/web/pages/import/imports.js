@@ -21,6 +21,7 @@ import { rowsOf, watch } from "../../store.js";
 import { showScreen } from "../backup/restore_test_screen.js";
 import { changeButton, described } from "../vm/vm_dialog.js";
 import { CREDENTIALS, importPage, mayUseHosts, remarkLines } from "./import_frame.js";
+import { blockedNote, closedNote, vmRow, vmTable } from "./import_table.js";
 
 // The states of other objects whose shapes these have.
 const SHAPES = { copying: "working", converting: "working", waiting: "attention", cancelled: "stopped" };
@@ -38,7 +39,7 @@ async function openDialog(action, key, entry, only, options = {}) {
   return keyedDialog(action, key, entry, {
     fixed: { name: entry.id },
     shown: { name: `${entry.project}/${entry.name}` },
-    details: [summaryLine(summary)],
+    details: [summaryLine(summary), (summary && blockedNote(entry)) || ""],
     formOptions: { only, overrides },
     done: () => toast(t(`${key}.said`, entry)),
     ...options,
@@ -136,12 +137,47 @@ function importLine(entry, isOpen) {
     detail(entry.source, bytes(entry.size_bytes), entry.node, time(entry.created_at)),
     progress(entry),
     problem && state !== "cancelled" && statusNote(state === "failed" ? "fault" : "attn", errorText(problem)),
+    state === "done" && blockedNote(entry),
     remarks.length > 0 &&
       !["failed", "cancelled"].includes(state) &&
       h("details", { "data-import": id, open: isOpen }, h("summary", {}, t("import.remarks")), remarkLines(remarks)),
   ];
   const title = state === "done" ? h("a", { class: "link", href: to("machines", id) }, name) : name;
   return line(title, stateMark(SHAPES[state] ?? state, t(`import.state.${state}`)), details, buttons(entry));
+}
+
+function changeDialog(action, key, entry, fixed, formOptions) {
+  const shown = { vm: `${entry.project}/${entry.name}` };
+  return keyedDialog(action, key, entry, { fixed: { vm: entry.id, ...fixed }, shown, formOptions, done: () => toast(t(`${key}.said`, entry)) });
+}
+
+function addressCell(entry) {
+  const ofInterface = (nic) => {
+    const blocked = nic.blocked_addresses.find((address) => !address.includes(":"));
+    const options = { only: ["address"], overrides: { address: described("import-new-address") }, preset: { address: blocked ?? "" } };
+    const open = () => changeDialog("ChangeInterface", "import-readdress", entry, { number: nic.number }, options);
+    return h(
+      "div",
+      {},
+      h("p", { class: "strong" }, nic.addresses.join(", ") || t("import.any-address")),
+      detail(t("import.interface", { n: nic.number }), nic.network),
+      nic.is_unconfirmed && statusNote("attn", "", t(entry.guest_network?.state === "pending" ? "import.not-read" : "import.unconfirmed")),
+      nic.addresses.some((address) => !address.includes(":")) &&
+        changeButton(t("import-readdress"), "vm.change", open, `${entry.name}, ${t("import.interface", { n: nic.number })}`),
+    );
+  };
+  return [entry.interfaces.map(ofInterface), blockedNote(entry)];
+}
+
+function firewallCell(entry) {
+  if (!entry.firewall) return "";
+  const options = { only: ["name"], overrides: { name: described("firewall", "default-firewall") }, preset: { name: "ssh-only" } };
+  const open = () => changeDialog("SetPreset", "import-firewall", entry, {}, options);
+  return [
+    h("p", { class: "strong" }, t(entry.firewall === "custom" ? "import.own-rules" : `option.${entry.firewall}`)),
+    !entry.accepts_connections && closedNote(),
+    changeButton(t("import-firewall"), "firewall.change", open, entry.name),
+  ];
 }
 
 /** The page. Imports in progress come first, then the newest. */
@@ -153,14 +189,17 @@ export function importsPage() {
   function draw() {
     if (!entries) return;
     const open = [...list.querySelectorAll("details[open]")].map(({ dataset }) => dataset.import);
-    const lines = [...hostLines(entries), ...entries.map((entry) => importLine(entry, open.includes(entry.id)))];
-    const next = lines.length ? h("ul", { class: "lines" }, lines) : emptyState(t("imports.none"), t("import.say"));
+    const lineOf = (entry) => importLine(entry, open.includes(entry.id));
+    const listOf = (lines) => lines.length > 0 && h("ul", { class: "lines" }, lines);
+    const rows = entries.filter((entry) => !hasEnded(entry)).map((entry) => vmRow(listOf([lineOf(entry)]), addressCell(entry), firewallCell(entry)));
+    const parts = [listOf(hostLines(entries)), rows.length > 0 && vmTable(rows), listOf(entries.filter(hasEnded).map(lineOf))];
+    const next = entries.length ? h("div", {}, parts) : emptyState(t("imports.none"), t("import.say"));
     if (!next.isEqualNode(list.firstChild)) replaceKeepingFocus(list, [next]);
   }
 
   const answer = liveAnswer(
     "/v1/imports?limit=1000&sort=-created_at",
-    ["vm_task", "ended_import"],
+    ["vm_task", "ended_import", "lease", "lease6", "firewall", "network"],
     ({ items }) => {
       entries = items.sort((a, b) => hasEnded(a) - hasEnded(b) || b.created_at.localeCompare(a.created_at));
       failure.hidden = true;

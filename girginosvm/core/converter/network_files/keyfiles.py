@@ -23,8 +23,8 @@ def read(files: GuestFiles) -> Iterator[Profile]:
         if not (kind := ini.last("connection", "type")):
             files.not_understood(path)
         elif kind in (*_ETHERNET, "bond", "bridge", "team", "vlan"):
-            priority = ini.last("connection", "autoconnect-priority")
-            ranked.append((int(priority) if re.fullmatch(r"-?[0-9]{1,4}", priority) else 0, _profile(files, path, ini)))
+            text = ini.last("connection", "autoconnect-priority")
+            ranked.append((int(text) if re.fullmatch(r"-?[0-9]{1,4}", text) else 0, _profile(files, path, ini)))
     for priority, profile in ranked:
         device = (profile.name, profile.mac)
         if any(rank > priority and each.is_active and (each.name, each.mac) == device for rank, each in ranked):

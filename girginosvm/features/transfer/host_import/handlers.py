@@ -152,13 +152,13 @@ class _Scan:
             addresses=vm.addresses,
         )
         pool_map = _pairs_for(source.disk_storages, self._pools)
-        safety = Safety(request.firewall, request.protect)
+        safety = Safety(vm.firewall, request.protect)
         preview = preview_import(reader, source, choices, origin, pool_map, safety=safety, is_alone=False)
         if preview.refused:
             return _Plan(replace(shown, state="refused", problem=preview.refused, preview=preview))
         pools = choose_pools(reader, source, pool_map, request.pool)
         command = CreateImport(choices=choices, origin=origin, source=source.for_log(), kept=kept, pools=pools)
-        command = replace(command, firewall=request.firewall, protect=request.protect)
+        command = replace(command, firewall=vm.firewall, protect=request.protect)
         command = replace(command, keep_interface_names=request.keep_interface_names, nic_places=source.nic_places)
         return _Plan(replace(shown, state="ready", preview=preview), command)
 

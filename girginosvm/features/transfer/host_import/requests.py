@@ -64,6 +64,15 @@ class HostFields(SignInFields, frozen=True, kw_only=True):
             max_length=4 * MAX_VMS,
         ),
     ] = ()
+    firewalls: Annotated[
+        tuple[Entry, ...],
+        field(
+            "VM=PRESET: the preset of the firewall for this VM, in place of --firewall.",
+            flag="vm-firewall",
+            separated=True,
+            max_length=MAX_VMS,
+        ),
+    ] = ()
     firewall: Firewall = "auto"
     protect: Protect = None
     keep_interface_names: KeepInterfaceNames = True

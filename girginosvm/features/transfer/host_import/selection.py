@@ -6,8 +6,8 @@ import re
 import unicodedata
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple, get_args
 
 import msgspec
 
@@ -15,17 +15,18 @@ from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.fields import Name
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.transfer.host_import.requests import MAX_VMS, HostFields
-from girginosvm.features.transfer.vm_import.fields import invalid_field
+from girginosvm.features.transfer.vm_import.fields import Firewall, invalid_field
 
 _MAX_NAME: Final = 63
 
 
 class ChosenVm(NamedTuple):
-    """A VM with its new name, and the addresses that the user has given for it."""
+    """A VM with its new name, and the addresses and the firewall that the user has given for it."""
 
     listed: ListedVm
     name: str
     addresses: tuple[str, ...]
+    firewall: Firewall
 
 
 def select(listed: Sequence[ListedVm], request: HostFields) -> list[ChosenVm]:
@@ -50,7 +51,26 @@ def select(listed: Sequence[ListedVm], request: HostFields) -> list[ChosenVm]:
             )
         addresses[vm].append(address)
     uses = Counter(_as_name(vm.name) for vm in listed)
-    return [ChosenVm(vm, name or _own_name(vm, uses), tuple(addresses[vm])) for vm, name in names.items()]
+    presets = _presets(request.firewalls, index, names)
+    return [
+        ChosenVm(vm, name or _own_name(vm, uses), tuple(addresses[vm]), presets.get(vm, request.firewall))
+        for vm, name in names.items()
+    ]
+
+
+def _presets(entries: Sequence[str], index: _Index, chosen: Collection[ListedVm]) -> dict[ListedVm, Firewall]:
+    known, presets = {preset: preset for preset in get_args(get_args(Firewall)[0])}, dict[ListedVm, Firewall]()
+    for entry in entries:
+        text, _, name = entry.rpartition("=")
+        vm, preset = index.find(text), known.get(name.strip().lower())
+        if vm not in chosen or preset is None or presets.setdefault(vm, preset) != preset:
+            detail = phrase(
+                "expected VM=PRESET, once for a chosen VM, and not {value}; the presets are: {names}",
+                value=repr(entry),
+                names=", ".join(known),
+            )
+            raise invalid_field("firewalls", detail)
+    return presets
 
 
 class _Index:

@@ -23,6 +23,7 @@ from girginosvm.features.network.network.records import (
     networks_on_bridge,
 )
 from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid_field, parse_map
+from girginosvm.features.transfer.vm_import.task import AddressChoice
 from girginosvm.features.vm.defaults.resolver import Defaults
 from girginosvm.features.vm.hardware.interfaces import MAX_INTERFACES
 from girginosvm.state.reader import Reader
@@ -45,6 +46,13 @@ class NewInterface(msgspec.Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...]
     lost: tuple[str, ...]
     lost_mac: str = ""
+    named: tuple[str, ...] = ()  # the values of --address for it
+
+    def address_choice(self) -> AddressChoice:
+        """Return where its addresses come from. ``auto`` is a choice for both IP versions."""
+        versions = {4, 6} if _AUTO in self.named else {6 if ":" in address else 4 for address in self.named}
+        is_free = all(":" in address for address in self.addresses)
+        return AddressChoice(source_nic=self.number, chosen_versions=tuple(sorted(versions)), is_free=is_free)
 
     def remarks(self) -> Iterator[Message]:
         """Say where the anti-spoofing filter could cut the guest off."""
@@ -63,12 +71,17 @@ class NewInterface(msgspec.Struct, frozen=True, kw_only=True):
                 network=self.network.name,
             )
         if self.network.cidr and all(":" in address for address in self.addresses):
-            yield phrase(
-                "interface {number} gets a free address of network {network}, and every other one is blocked; "
-                "if the guest has a fixed address, give the interface that one",
-                number=self.number,
-                network=self.network.name,
-            )
+            yield free_address_remark(self.number, self.network)
+
+
+def free_address_remark(number: int, network: Network) -> Message:
+    """Return the remark for an interface of the source whose address in the guest is not known."""
+    return phrase(
+        "interface {number} gets a free address of network {network}, and every other one is blocked; "
+        "if the guest has a fixed address, give the interface that one",
+        number=number,
+        network=network.name,
+    )
 
 
 def source_nics(source: SourceVm) -> tuple[SourceNic, ...]:
@@ -95,13 +108,19 @@ def plan_interfaces(
     for number, network in networks.items():
         named = named_addresses[number]
         wanted = list(dict.fromkeys(filter(None, map(_plain_address, named or nics[number].addresses))))
-        kept = [address for address in wanted if _contains(network, address)][:MAX_SECONDARY_ADDRESSES]
+        kept = [address for address in wanted if contains(network, address)][:MAX_SECONDARY_ADDRESSES]
         lost = [address for address in wanted if address not in kept] if prefixes(network) else []
         lost_mac = "" if named_macs[number] else _mac_to_replace(db, nics[number].mac)
         mac = "" if lost_mac else _check_mac(db, named_macs[number][-1] if named_macs[number] else nics[number].mac)
         interfaces.append(
             NewInterface(
-                number=number, network=network, mac=mac, addresses=tuple(kept), lost=tuple(lost), lost_mac=lost_mac
+                number=number,
+                network=network,
+                mac=mac,
+                addresses=tuple(kept),
+                lost=tuple(lost),
+                lost_mac=lost_mac,
+                named=tuple(named),
             )
         )
     return interfaces
@@ -197,7 +216,7 @@ def _by_interface(field: str, entries: Sequence[str], networks: dict[int, Networ
 
 def _first_that_fits(address: str, networks: dict[int, Network]) -> list[int]:
     """Return the first interface whose network has this address. Raises Invalid if only the networks are wrong."""
-    numbers = [number for number, network in networks.items() if _contains(network, address)]
+    numbers = [number for number, network in networks.items() if contains(network, address)]
     if networks and not numbers and _plain_address(address):
         names = dict.fromkeys(f"{each.name} ({', '.join(prefixes(each)) or '-'})" for each in networks.values())
         detail = phrase(
@@ -218,7 +237,8 @@ def _plain_address(text: str) -> str:
     return "" if address.is_link_local else str(address)
 
 
-def _contains(network: Network, text: str) -> bool:
+def contains(network: Network, text: str) -> bool:
+    """Return whether an address belongs to a prefix of the network."""
     address = _plain_address(text)
     ranges = map(ipaddress.ip_network, prefixes(network))
     return bool(address) and any(ipaddress.ip_address(address) in each for each in ranges)

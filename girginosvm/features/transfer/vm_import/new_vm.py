@@ -29,7 +29,7 @@ from girginosvm.features.transfer.vm_import.firewall_and_protection import Safet
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces
 from girginosvm.features.transfer.vm_import.kept_settings import link_remarks, store_kept
 from girginosvm.features.transfer.vm_import.plan import Hardware, choose_node, default_processor
-from girginosvm.features.transfer.vm_import.task import ImportOrigin
+from girginosvm.features.transfer.vm_import.task import AddressChoice, ImportOrigin
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.options import store_options
@@ -46,8 +46,8 @@ def create_vm(
     origin: ImportOrigin,
     kept: KeptSettings,
     safety: Safety,
-) -> tuple[Vm, list[Message], tuple[GuestInterface, ...]]:
-    """Return the new VM, the remarks about its interfaces, and where these were in the source."""
+) -> tuple[Vm, list[Message], tuple[GuestInterface, ...], tuple[AddressChoice, ...]]:
+    """Return the new VM, the remarks about its interfaces, their places in the source, and their address choices."""
     check_project(tx, choices.project)
     rows.check_name_free(tx, choices.project, choices.name)
     nics, vm = plan_interfaces(tx, source, choices), tx.new_id()
@@ -91,7 +91,7 @@ def create_vm(
     firewalls.apply_preset_to_new_vm(tx, vm, safety.preset(tx, choices.project, nics), network="")
     wishes.set_wish(tx, vm, is_on=safety.is_protected(tx, choices.project))
     remarks = [remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic))]
-    return get_vm(tx, vm), remarks, tuple(inserted)
+    return get_vm(tx, vm), remarks, tuple(inserted), tuple(nic.address_choice() for nic in nics)
 
 
 def _insert_disk(tx: Tx, vm: str, number: int, pool: str, size_bytes: int) -> None:

@@ -12,8 +12,11 @@ from girginosvm.core.converter.addresses import host_of
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_restore.request import as_remarks
+from girginosvm.features.backup.vm_summary.sentence import accepts_connections, preset_name
+from girginosvm.features.network.firewall.records import NO_FIREWALL, find_firewall
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.transfer.vm_import.fields import ImportRef
+from girginosvm.features.transfer.vm_import.guest.addresses import Addresses, describe
 from girginosvm.features.transfer.vm_import.guest.notes import current_notes
 from girginosvm.features.transfer.vm_import.responses import PauseBasis, VmImport, VmImports
 from girginosvm.features.transfer.vm_import.task import ImportTask
@@ -69,9 +72,20 @@ def _expected_pause_ms(task: ImportTask, ms_per_byte: Callable[[str], float]) ->
     return task.size_bytes * ms_per_byte(host_of(task.origin.url)), "other-vms"
 
 
-def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmImport:
+def _addresses(reader: Reader, row: _ListedImport, task: ImportTask) -> Addresses:
+    """The guest's settings are outdated once a user has changed the addresses of the finished VM."""
+    name = row.name if row.project_name == "default" else f"{row.project_name}/{row.name}"
+    found = describe(reader, row.id, name, task)
+    is_changed = row.ended_at_ms and reader.one(
+        "SELECT 1 FROM lease WHERE vm = ? AND at_ms > ?", (row.id, row.ended_at_ms)
+    )
+    return found._replace(warnings=[]) if is_changed or task.state in ("failed", "cancelled") else found
+
+
+def _to_response(reader: Reader, row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmImport:
     task = msgspec.json.decode(row.task, type=ImportTask)
     pause_ms, basis = _expected_pause_ms(task, ms_per_byte)
+    addresses, firewall = _addresses(reader, row, task), (find_firewall(reader, row.id) or NO_FIREWALL).policy
     return VmImport(
         id=row.id,
         name=row.name,
@@ -86,7 +100,7 @@ def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmI
         copied_bytes=task.copied_bytes,
         operation=task.operation,
         problem=task.problem,
-        remarks=as_remarks(current_notes(task.remarks, task.guest_network)),
+        remarks=as_remarks(current_notes(addresses.remarks, task.guest_network)),
         created_at=rfc3339(row.created_at_ms),
         host=host_of(task.origin.url),
         expected_pause_s=math.ceil(pause_ms / 1000) or None,
@@ -95,6 +109,11 @@ def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmI
         trial=task.last_trial,
         trial_interfaces=list(task.tried or ()),
         guest_network=task.guest_network,
+        interfaces=addresses.interfaces,
+        firewall=preset_name(firewall) if addresses.interfaces else "",
+        accepts_connections=accepts_connections(reader, firewall, row.project_name),
+        warnings=[warning.text for warning in addresses.warnings],
+        warnings_said=addresses.warnings,
     )
 
 
@@ -106,7 +125,7 @@ class ListImports(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> VmImports:
         rows, cursor = load_page(_ListedImport, reader, _SQL, _COLUMNS, self)
         ms_per_byte = cache(partial(_first_pass_ms_per_byte, reader))
-        return VmImports([_to_response(row, ms_per_byte) for row in rows], cursor, reader.applied_index)
+        return VmImports([_to_response(reader, row, ms_per_byte) for row in rows], cursor, reader.applied_index)
 
 
 @action(
@@ -126,4 +145,4 @@ class ShowImport(Query, frozen=True, kw_only=True):
         row = reader.load_one(_ListedImport, f"{_SQL} WHERE id = ?", (self.name,))
         if row is None:
             raise NotFound("import-missing", phrase("there is no import {name}", name=self.name))
-        return _to_response(row, partial(_first_pass_ms_per_byte, reader))
+        return _to_response(reader, row, partial(_first_pass_ms_per_byte, reader))

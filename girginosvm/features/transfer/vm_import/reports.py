@@ -29,10 +29,11 @@ from girginosvm.features.transfer.vm_import.fields import (
     Protect,
 )
 from girginosvm.features.transfer.vm_import.firewall_and_protection import Safety
+from girginosvm.features.transfer.vm_import.guest.addresses import assign_found
 from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
 from girginosvm.features.transfer.vm_import.responses import Trial, TriedInterface
-from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, Wave, get_task
+from girginosvm.features.transfer.vm_import.task import AddressChoice, ImportOrigin, ImportTask, Wave, get_task
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options, store_options
 from girginosvm.features.vm.vm.service import get_vm
@@ -52,6 +53,11 @@ def _with_guest_network(
     tx: Tx, task: ImportTask, nics: tuple[GuestInterface, ...], places: tuple[NicPlace, ...]
 ) -> ImportTask:
     return replace(task, network=GuestNetwork(interfaces=nics), nic_places=places, writes_network=True)
+
+
+@since(version=3, before=lambda tx, task, _: task)
+def _with_address_choices(tx: Tx, task: ImportTask, choices: tuple[AddressChoice, ...]) -> ImportTask:
+    return replace(task, address_choices=choices)
 
 
 @action(
@@ -87,7 +93,9 @@ class CreateImport(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         hardware = plan_hardware(self.source, self.choices, self.pools, is_first_version=_is_first_version(tx))
         safety = Safety(self.firewall, self.protect)
-        vm, remarks, nics = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept, safety)
+        vm, remarks, nics, address_choices = create_vm(
+            tx, self.source, self.choices, hardware, self.origin, self.kept, safety
+        )
         task = ImportTask(
             origin=self.origin,
             source=self.source,
@@ -101,6 +109,7 @@ class CreateImport(Command, frozen=True, kw_only=True):
             start_order=self.kept.start_order or UNSET,
             wave=Wave(self.wave_size, tx.index) if self.wave_size else UNSET,
         )
+        task = _with_address_choices(tx, task, address_choices)
         if self.keep_interface_names and nics and hardware.options.os != "windows":
             task = _with_guest_network(tx, task, nics, self.nic_places)
         tx.event("vm.import-asked", "vm", vm.id, event_text("vm.import-asked", name=vm.name, source=str(self.origin)))
@@ -194,7 +203,11 @@ class ReportImport(Command, frozen=True, kw_only=True):
         return {"vm": self.vm}
 
     def _use_network(self, tx: Tx, task: ImportTask, network: GuestNetwork) -> ImportTask:
-        return replace(task, network=network)
+        task = replace(task, network=network)
+        tasks.update_task(tx, self.vm, task)  # so that no found address is taken for a free one
+        attribute_events(tx, task.operation)
+        assign_found(tx, self.vm, task)
+        return task
 
     def _end_trial(self, tx: Tx, task: ImportTask, trial: Trial) -> ImportTask:
         if self.request != task.request or not task.running_trial:

@@ -10,6 +10,7 @@ from girginosvm.core.converter.guest_jobs import GuestNetwork
 from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import Platform
 from girginosvm.core.errors import ErrorInfo
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.vm_restore.request import Remark
 from girginosvm.features.shared.vm_summary import VmSummary
 
@@ -43,6 +44,18 @@ class TriedInterface(msgspec.Struct, frozen=True, kw_only=True):
     has_ssh: bool = False
 
 
+class ImportInterface(msgspec.Struct, frozen=True, kw_only=True):
+    """An interface of the new VM. ``blocked_addresses`` are set in the guest, but the interface does not have them.
+
+    With ``is_unconfirmed``, its address is a free one, and it is not known whether the guest has another."""
+
+    number: int
+    network: str
+    addresses: tuple[str, ...]
+    blocked_addresses: tuple[str, ...]
+    is_unconfirmed: bool
+
+
 class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     """An import, with the ID and the name of its VM. ``operation`` has its progress, and ends with it.
 
@@ -53,7 +66,8 @@ class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     these come on top. It is the time of the ``first-pass``, which is usually too long, that of a ``later-pass``, or
     follows from the rate of ``other-vms`` of the host.
 
-    ``guest_network`` is null if the import does not read the guest's network settings.
+    ``guest_network`` is null if the import does not read the guest's network settings. ``interfaces`` and
+    ``firewall`` (a preset, or custom) are those of the VM. ``warnings`` name fixed addresses that are blocked.
     """
 
     id: str
@@ -78,6 +92,11 @@ class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     trial: Trial | None
     trial_interfaces: list[TriedInterface]
     guest_network: GuestNetwork | None = None
+    interfaces: list[ImportInterface] = []
+    firewall: str = ""
+    accepts_connections: bool = True
+    warnings: list[str] = []
+    warnings_said: list[Message] = []
 
 
 class VmImports(msgspec.Struct, frozen=True):

@@ -63,6 +63,16 @@ class PassTimes(msgspec.Struct, frozen=True):
         return replace(self, later_ms=took_ms) if self.first_ms else PassTimes(took_ms)
 
 
+class AddressChoice(msgspec.Struct, frozen=True, kw_only=True):
+    """Where the addresses of an interface come from. The user has chosen those of the IP versions ``chosen_versions``.
+
+    With ``is_free``, neither the user nor the source has named its IPv4 address."""
+
+    source_nic: int = 0
+    chosen_versions: tuple[int, ...] = ()
+    is_free: bool = False
+
+
 class ImportTask(tasks.Task, frozen=True, kw_only=True):
     """Fills the disks of a new VM. If that fails, the VM is deleted.
 
@@ -96,6 +106,7 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
     wave: Wave | msgspec.UnsetType = msgspec.UNSET
     times: PassTimes | msgspec.UnsetType = msgspec.UNSET
     trial: Trial | msgspec.UnsetType = msgspec.UNSET
+    address_choices: tuple[AddressChoice, ...] | msgspec.UnsetType = msgspec.UNSET  # by the VM's interfaces
     tried: tuple[TriedInterface, ...] | msgspec.UnsetType = msgspec.UNSET  # the interfaces in ``trial``
     network: GuestNetwork | msgspec.UnsetType = msgspec.UNSET  # unset if the guest is left alone
     nic_places: tuple[NicPlace, ...] | msgspec.UnsetType = msgspec.UNSET
@@ -140,6 +151,19 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
     def size_bytes(self) -> int:
         """The size of all disks that are copied."""
         return sum(disk.size_bytes for disk in self.source.disks)
+
+    def address_choice(self, nic: int) -> AddressChoice:
+        """Return where the addresses of an interface of the VM come from."""
+        return dict(enumerate(self.address_choices or ())).get(nic, AddressChoice())
+
+    def with_chosen_addresses(self, nic: int, versions: set[int]) -> ImportTask:
+        choices = list(self.address_choices or ())
+        if nic < len(choices):
+            chosen = tuple(sorted({*choices[nic].chosen_versions, *versions}))
+            choices[nic] = replace(
+                choices[nic], chosen_versions=chosen, is_free=choices[nic].is_free and 4 not in chosen
+            )
+        return replace(self, address_choices=tuple(choices) or msgspec.UNSET)
 
     def without_running_trial(self) -> ImportTask:
         """Return the task with its trial boot cancelled, if one runs."""

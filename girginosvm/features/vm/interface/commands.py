@@ -10,6 +10,7 @@ from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.vlans import MAX_VLANS_CHARS
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.network.network.leases.changes import find_lease
 from girginosvm.features.network.network.records import Interface, interfaces_of
@@ -19,6 +20,7 @@ from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _Number = Annotated[
     int,
@@ -87,6 +89,11 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
         change = msgspec.structs.replace(change, **{name: value for name, value in link.items() if value is not None})
         if change == changes.NewSettings():
             raise Invalid("body-invalid", phrase("name a new network, address, MAC address, link state or VLANs"))
+        versions = {version for version, address in ((4, self.address), (6, self.address6)) if address}
+        is_only_address = change == changes.NewSettings(address=self.address, address6=self.address6)
+        if is_only_address and not self.reset_network and (vm := _unused_vm(tx, self.vm, self.number, versions)):
+            change.write(tx, vm, changes.get_interface(tx, vm, self.number))
+            return _done_at_once(tx, vm)
         vm = tasks.get_own_vm(tx, self.vm)
         nic = changes.get_interface(tx, vm, self.number)
         started = request_change(tx, vm, nic, change, resets_network=self.reset_network)
@@ -115,13 +122,16 @@ class AddVmAddress(Command, frozen=True, kw_only=True):
     reset_network: _ResetNetwork = False
 
     def apply(self, tx: Tx) -> InterfaceChangeStarted:
-        vm = tasks.get_own_vm(tx, self.vm)
+        unused = None if self.reset_network else _unused_vm(tx, self.vm, self.number, set())
+        vm = unused or tasks.get_own_vm(tx, self.vm)
         nic = changes.get_interface(tx, vm, self.number)
         try:
             address = changes.add_address(tx, vm, nic, self.address, is_ipv6=self.ipv6)
         except Invalid as error:  # it may name the field address6, which this command does not have
             error.field_errors = (field_error("/address", error.cause),)
             raise
+        if unused:
+            return msgspec.structs.replace(_done_at_once(tx, vm), address=address)
         task = task_type(resets_network=self.reset_network)(number=self.number)
         task.publish(tx, vm)
         return msgspec.structs.replace(_start(tx, vm, task), address=address)
@@ -193,6 +203,31 @@ class CommitInterfaceChange(Command, frozen=True, kw_only=True):
             tasks.update_task(tx, vm.id, msgspec.structs.replace(task, pending=None))
             attribute_events(tx, tx.value("SELECT operation FROM vm_task WHERE vm = ?", (vm.id,)))
         return {"vm": self.vm}
+
+
+def _no_vm(*_: object) -> Vm | None:
+    return None
+
+
+@since(level=5, before=_no_vm)
+def _unused_vm(tx: Tx, vm: str, number: int, versions: set[int]) -> Vm | None:
+    """Return the VM if its task lets users choose addresses, as an import does, and tell the task of the choice."""
+    task = tasks.task_of(tx, vm)
+    if task is None or (changed := task.with_chosen_addresses(number, versions)) is None:
+        return None
+    tasks.update_task(tx, vm, changed)
+    return get_vm(tx, vm, allow_deleting=False)
+
+
+def _done_at_once(tx: Tx, vm: Vm) -> InterfaceChangeStarted:
+    """The node has nothing to do: it defines the VM again when the VM's task ends."""
+    subject = operations.part_of(vm.id, "addresses")
+    kind = ChangeInterfaceTask.kind
+    operation = operations.start(
+        tx, kind=kind, resource="vm", subject_id=subject, name=vm.name, node=vm.node, generation=tx.index
+    )
+    operations.finish(tx, subject, tx.index)
+    return InterfaceChangeStarted(vm.id, operation, vm.node, "keeps its settings.")
 
 
 class _TrialEnded(Conflict):

@@ -62,6 +62,10 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     def begin(self, tx: Tx, operation: str) -> None:
         """Record what belongs to the task's operation. A task gets a new one when its VM joins another cluster."""
 
+    def with_chosen_addresses(self, nic: int, versions: set[int]) -> Task | None:
+        """Return the task after a user has chosen addresses of these IP versions, or None if that has to wait."""
+        return None
+
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
         """Record what the node could not remove after the work, so that it is deleted later or a user can do that."""
 

@@ -30,8 +30,16 @@ def test_name_in_another_script_is_not_reduced_to_its_digits():
 
 def test_vms_are_found_by_id_or_name_and_come_in_the_given_order():
     found = chosen(vms=(" DB.example.org = Shop,101,", "101"), addresses=("104=192.0.2.4", "104=1=2001:db8::4"))
-    assert [vm[1:] for vm in found] == [("shop", ("192.0.2.4", "1=2001:db8::4")), ("web-101", ())]
+    assert [vm[1:3] for vm in found] == [("shop", ("192.0.2.4", "1=2001:db8::4")), ("web-101", ())]
     assert len(chosen(vms=("104=shop",), all=True)) == len(NAMES)
+
+
+def test_firewall_of_one_vm_replaces_that_of_all():
+    found = chosen(vms=("100,104",), firewall="ssh-only", firewalls=("db.example.org = Web",))
+    assert [vm.firewall for vm in found] == ["ssh-only", "web"]
+    for entries in (("104=http",), ("101=web",), ("web",), ("104=web", "104=db")):
+        with pytest.raises(Invalid):
+            chosen(vms=("100,104",), firewalls=entries)
 
 
 @pytest.mark.parametrize(

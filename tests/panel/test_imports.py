@@ -195,7 +195,7 @@ def test_choice_that_no_longer_matches_is_named(
             page.get_by_label("101 vm101").check()
             page.get_by_label("vmbr1", exact=True).select_option("default")
             page.locator(".imports [type=submit]").click()
-            expect_text(page, "vmbr1=default")
+            expect(page.locator("fieldset > .import-preview")).to_contain_text("vmbr1=default", timeout=WORK_MS)
             assert check(page, f"import-unused-pair{suffix}") == []
 
 

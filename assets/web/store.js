@@ -52,7 +52,7 @@ const LISTS = {
   failoverVms: ["", {}, failoverVms], // made from three other lists
   unprepared: ["/v1/ha/vms", { all: "true", filter: "prepared=0", sort: "vm" }],
   failover: ["/v1/ha/summary"],
-  protections: ["/v1/ha/vms", { sort: "vm" }],
+  protections: ["/v1/ha/vms", { sort: "vm" }, (items) => items.filter((item) => item.prepared !== false)],
   probes: ["/v1/ha/probes", { sort: "vm" }],
   outages: ["/v1/ha/outages"],
   reserves: ["/v1/ha/reserve"],

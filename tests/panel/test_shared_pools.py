@@ -243,3 +243,4 @@ def test_vm_gets_a_standby_node_and_is_taken_over_by_hand(nodes: Nodes, panel: P
     press(page, "End protection…")
     submit(page)
     expect(page.locator("#detail")).to_contain_text("protection is off for this VM")
+    expect(page.locator("#detail").get_by_role("button", name="Protect…")).to_be_visible()  # although n3 is still down

@@ -38,7 +38,7 @@ from girginosvm.features.replication.firmware import uefi_service as uefi
 from girginosvm.features.replication.liveness.service import gap_warnings
 from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy
-from girginosvm.features.replication.protection.service import PREPARED_VMS, REPORTS
+from girginosvm.features.replication.protection.service import NODES, PREPARED_VMS, REPORTS, SHARED_VMS
 from girginosvm.features.replication.protection.wish_status import reason_to_wait
 from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.replication.shared_disks.service import old_qemu_risk
@@ -53,8 +53,11 @@ from girginosvm.state.reader import Reader
 _PREPARED: Final = f"{VMS_SQL} WHERE vm.id IN ({PREPARED_VMS})"
 _UNREPLICATED: Final = f"SELECT count(*) FROM vm WHERE power = 'on' AND doomed = '' AND id NOT IN ({PREPARED_VMS})"
 _WAITING: Final = f"{_UNREPLICATED} AND id IN ({wishes.WANTED_VMS})"
+# VMs on shared pools whose protection has ended, while a node has yet to clean up. That node may be gone for long.
+_ENDED: Final = f"{SHARED_VMS} AND NOT EXISTS (SELECT 1 FROM {NODES} n WHERE n.vm = replica_set.vm)"
 # Running VMs without protection come first, and stopped VMs last.
-_ALL: Final = f"""SELECT *, iif(running, protected, 2) || name AS urgency FROM ({VMS_SQL}
+_ALL: Final = f"""SELECT *, iif(running, protected, 2) || name AS urgency,
+prepared AND id NOT IN ({_ENDED}) AS is_still_prepared FROM ({VMS_SQL}
 WHERE vm.doomed = '' AND NOT {activity.has_work("vm.id", activity.RESTORE_TEST)})"""
 _FLAPPING: Final = (
     f"{_PREPARED} AND (h.held_until_ms > ? OR EXISTS (SELECT 1 FROM ha_decision d WHERE d.vm = vm.id "
@@ -138,7 +141,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
     gaps = gap_warnings(reader)
     items = []
     for row in rows:
-        if not row.prepared:
+        if not row.prepared or (not row.standby and reader.one(f"{_ENDED} AND vm = ?", (row.id,))):
             items.append(_without_standby(reader, row))
             continue
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
@@ -240,7 +243,7 @@ def _while_cut_off(item: responses.Protection, frozen: VmOnHost | None) -> respo
 
 
 def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int) -> responses.Protections:
-    columns = _VM_COLUMNS | ({"urgency": "urgency", "prepared": "prepared"} if sql == _ALL else {})
+    columns = _VM_COLUMNS | ({"urgency": "urgency", "prepared": "is_still_prepared"} if sql == _ALL else {})
     rows, cursor = load_page(WatchedVm, reader, sql, columns, request, sql_params=params)
     return responses.Protections(_protections(reader, rows), cursor, reader.applied_index)
 

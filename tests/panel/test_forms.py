@@ -231,7 +231,8 @@ def test_retention_is_visible_to_all_and_changed_by_administrator(open_page: Any
     page = section.page
     page.fill("[name=event_days]", "30")
     page.fill("[name=operation_days]", "0")
-    assert "girginosvm event retention set --event-days 30 --operation-days 0 --yes" in page.locator("dialog").text_content()
+    command = "girginosvm event retention set --event-days 30 --operation-days 0 --yes"
+    assert command in page.locator("dialog").text_content()
     page.get_by_role("button", name="Change retention").click()
     expect(section).to_contain_text("30 days")
     expect(section).to_contain_text("forever")

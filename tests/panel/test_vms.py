@@ -169,7 +169,7 @@ def test_j_marks_row_after_click_in_navigation_and_escape_closes_menu_first(open
 
 
 def test_menu_of_narrow_window_closes_by_tap_beside_it(open_page: Any) -> None:
-    page = open_page("#/events", width=390)
+    page = open_page("#/storage", width=390)
     more = page.locator(".more > button")
     expect(more).to_have_attribute("aria-current", "page")
     more.click()
@@ -376,6 +376,7 @@ def test_every_page_is_accessible(
     daemon.fail_creation("shop-2")
     daemon.post("/v1/tokens", name="billing", role="operator")
     page = open_page(signed_in=False, width=width, scheme=scheme, locale=locale)
+    page.wait_for_selector("main.sign-in")
     violations = check(page, f"signin-{width}-{scheme}")
     page = open_page(width=width, scheme=scheme, locale=locale)
     for name, address in PAGES.items():

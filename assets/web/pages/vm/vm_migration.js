@@ -134,7 +134,7 @@ function requestBody(form) {
 }
 
 function commandLine(vm, { target, pool, bandwidth_mib_s: bandwidth, ...switches }) {
-  const flags = Object.entries({ target, "to-pool": pool, bandwidth }).filter(([, value]) => value);
+  const flags = Object.entries({ node: target, pool, bandwidth }).filter(([, value]) => value);
   const options = flags.map(([flag, value]) => `--${flag} ${quote(String(value))}`);
   const switchedOn = Object.keys(switches).map((name) => `--${name.replaceAll("_", "-")}`);
   return ["girginosvm vm migrate", vm.name, ...options, ...switchedOn].join(" ");

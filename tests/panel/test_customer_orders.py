@@ -46,7 +46,7 @@ def failures(node: PortalNode) -> list[object]:
 
 
 def test_contents_and_order_are_set_shown_and_removed(open_panel: OpenPanel, node: PortalNode) -> None:
-    vm = call(node, "POST", "/v1/vms", name="web", image="alma", plan="small")["vm"]
+    vm = call(node, "POST", "/v1/vms", name="web", project="acme", image="alma", plan="small")["vm"]
     page = open_panel(f"#/machines/{vm}")
     choose(page.locator(".detail-head"), "Extras beyond the plan")
     submit(page, extra_addresses="1", extra_disk_gb="3")

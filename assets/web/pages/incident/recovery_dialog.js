@@ -79,10 +79,13 @@ function targetChoice(host, onchange) {
   return { select, element, show: () => (element.hidden = names.length < 2) };
 }
 
+// The options of the command line whose fields have another name.
+const FLAGS = { target: "node", backup: "from-backup" };
+
 function open({ name, host, key, words, path, targetField, fixed = {} }) {
   const [error, list, target] = [errorBox(), h("div"), targetChoice(host, load)];
   const body = () => ({ ...fixed, ...(target.select.value && { [targetField]: target.select.value }) });
-  const flags = () => Object.entries(body()).map(([field, value]) => ` --${field} ${value}`).join("");
+  const flags = () => Object.entries(body()).map(([field, value]) => ` --${FLAGS[field] ?? field} ${value}`).join("");
   const title = t(`${key}.title`, { name });
   let [plans, started, lastRequest, requestKey] = [[], null, 0, newKey()];
 

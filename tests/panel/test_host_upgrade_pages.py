@@ -102,7 +102,7 @@ def test_upgrade_is_planned_paused_stopped_by_a_kernel_and_resumed(open_panel: O
 
     decide(page, "Resume…", "the DRBD module is not installed")
     expect(steps.nth(1)).to_contain_text(re.compile("n3Failed.*Maintenance"))
-    expect(hosts_of(page)).to_contain_text(["Security updates", "Up to date", "Needs a reboot"])
+    expect(hosts_of(page)).to_contain_text(["1 security update", "Up to date", "Needs a reboot"])
     narrow = open_panel(PAGE, look=LOOKS[1])
     expect(hosts_of(narrow)).to_have_count(3)
     faults += check(narrow, "hosts-stopped")

@@ -699,6 +699,7 @@ export default {
   "hint.plan-disk": "Size of the first disk. Empty: as the image requires.",
   "hint.vcpu": "Number of virtual CPUs.",
   "hint.memory_mb": "Memory of the VM.",
+  "hint.protect": "Restarts the VM on another node if its host fails.",
   "hint.disk_gb": "Size of the disk; 0: same as the image.",
   "hint.network": "Network of the first interface.",
   "hint.pool": "Storage pool for the disk.",

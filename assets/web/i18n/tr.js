@@ -699,6 +699,7 @@ export default {
   "hint.plan-disk": "İlk diskin boyutu. Boş: imajın gerektirdiği kadar.",
   "hint.vcpu": "Sanal işlemci sayısı.",
   "hint.memory_mb": "Sanal makinenin belleği.",
+  "hint.protect": "Sunucusu arızalanırsa sanal makine başka bir düğümde yeniden başlatılır.",
   "hint.disk_gb": "Diskin boyutu; 0: imajla aynı.",
   "hint.network": "İlk arayüzün ağı.",
   "hint.pool": "Diskin oluşturulacağı depolama havuzu.",

@@ -4,7 +4,7 @@ import { fact, replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { smallButton } from "../../components/forms/fields.js";
-import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { keyedDialog } from "../../components/forms/keyed_dialog.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
@@ -50,7 +50,7 @@ function changesOf(lines, values) {
 
 const formOf = (lines) => ({
   only: lines.map((line) => fieldOf(line.resource)),
-  overrides: byField(lines, (line) => named(`quota-${line.resource}`)),
+  overrides: byField(lines, (line) => ({ "x-form": { label: `quota-${line.resource}`, hint: "quota-new" } })),
   preset: byField(lines.filter(hasLimit), typedLimit),
   placeholders: byField(lines, () => () => t("quota.unlimited")),
 });

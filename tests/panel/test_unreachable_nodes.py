@@ -195,20 +195,20 @@ def go(page: Any, address: str, ready: str) -> None:
 
 def test_lost_connection_links_other_panels_and_shows_nothing_healthy(open_page: Any, daemon: Any) -> None:
     page = open_page("#/cluster")
-    expect(page.locator("h1 .badge")).to_have_text("Error")
+    expect(page.locator(".cluster-page h2 .badge")).to_have_text("Error")
     daemon.cut(True)
     expect(page.locator(".disconnected .link")).to_have_text(["n2", "n3"])
     expect(page.locator(".disconnected .link").first).to_have_attribute("href", f"https://{node_address('n2')}")
-    expect(page.locator("h1 .badge")).to_have_text("No connection")
+    expect(page.locator(".cluster-page h2 .badge")).to_have_text("No connection")
     expect(page.locator(".head .description")).to_contain_text("The data shown is out of date")
     daemon.cut(False)
-    expect(page.locator("h1 .badge")).to_have_text("Error", timeout=20_000)
+    expect(page.locator(".cluster-page h2 .badge")).to_have_text("Error", timeout=20_000)
 
 
 def test_cluster_page_and_top_bar_show_same_status_and_cause(open_page: Any, daemon: Any) -> None:
     daemon.set_unreachable("n3")
     page = open_page("#/cluster")
-    for badge in (page.locator("h1 .badge"), page.locator(".top .cluster")):
+    for badge in (page.locator(".cluster-page h2 .badge"), page.locator(".top .cluster")):
         expect(badge).to_have_class(re.compile(r"\bfault\b"))
         expect(badge).to_contain_text("Error")
         expect(badge).to_have_attribute("title", "n3 is unreachable")

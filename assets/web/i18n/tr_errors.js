@@ -1388,7 +1388,7 @@ export default {
   "set the second site up on newly installed hosts, without a restore of the center": "ikinci lokasyonu, merkezi geri yüklemeden, yeni kurulmuş sunucularda oluşturun",
   "{value} could mean months or minutes; write months as days, such as 30d, and minutes as in 1h30m or 5min": "{value} ay da dakika da olabilir; ayları gün olarak (örneğin 30d), dakikaları 1h30m veya 5min biçiminde yazın",
   "{value} has a smaller unit before a larger one; begin with the largest, as in 1d12h (m means minutes, not months)": "{value} değerinde küçük birim büyük birimden önce geliyor; 1d12h örneğindeki gibi en büyük birimle başlayın (m ay değil, dakika demektir)",
-  "{value} has no unit, so it means {value} seconds; for hours or days, write {value}h or {value}d": "{value} değerinin birimi yok, bu yüzden {value} saniye sayılır; saat veya gün için {value}h veya {value}d yazın",
+  "{value} has no unit, so it means {value} seconds; for hours or days, write {value}h or {value}d": "{value} değerinin birimi yok, bu yüzden {value} saniye sayılır; saat için sonuna h, gün için d ekleyin",
   "the m in {value} means minutes, not months; write months as days, such as 90d": "{value} değerindeki m ay değil, dakika demektir; ayları gün olarak yazın, örneğin 90d",
   "{value} could mean months or minutes; write 30d for a month, or 1m for a minute": "{value} ay da dakika da olabilir; bir ay için 30d, bir dakika için 1m yazın",
   "{value} is not a valid retention; write same, or numbers of up to 400, such as daily=7,monthly=12": "{value} geçerli bir saklama kuralı değil; same yazın ya da daily=7,monthly=12 gibi en çok 400 olan sayılar verin",

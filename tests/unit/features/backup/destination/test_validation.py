@@ -89,7 +89,7 @@ def test_wrong_value_is_refused_with_its_field(kind: str, name: str, value: Any)
     [
         ("local", "path", " //mnt//backup/\r\n", "/mnt/backup"),
         ("s3", "path", "/a/b/", "a/b"),
-        ("rest", "url", "rest:https://nas:8000/vms/", "https://nas:8000/vms"),
+        ("webdav", "url", "rest:https://nas:8000/vms/", "https://nas:8000/vms"),
         ("s3", "url", "s3:https://s3.example.net", "https://s3.example.net"),
         ("s3", "url", "S3.Example.NET:9000/", "https://s3.example.net:9000"),
         ("s3", "secret_key", "\ufeffsecret \r\n", "secret"),

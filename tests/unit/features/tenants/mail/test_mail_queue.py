@@ -21,7 +21,7 @@ from girginosvm.features.tenants.mail.requests import SendTestMail
 from girginosvm.features.tenants.mail.settings_commands import ChangeMail
 from girginosvm.features.tenants.suspension.commands import SuspendCustomer, UnsuspendCustomer
 from tests.support.customer_mail import MINUTE_MS, MailCluster
-from tests.support.feature_engine import NODE
+from tests.support.feature_engine import ADMIN, NODE
 
 
 def suspend_both(cloud: MailCluster) -> None:
@@ -54,7 +54,8 @@ async def test_nothing_but_a_test_is_sent_while_mail_is_off(cloud: MailCluster) 
 
 
 async def test_sender_can_be_given_with_a_name(cloud: MailCluster) -> None:
-    await cloud.portal.as_operator(ChangeMail(sender='"Acme, Inc." <billing@example.net>'))
+    command = ChangeMail(sender='"Acme, Inc." <billing@example.net>')
+    await cloud.portal.api.command(command, ADMIN, idempotency_key="", reason="")
     assert ShowMail().fetch(cloud.engine.reader).sender == "billing@example.net"
 
 

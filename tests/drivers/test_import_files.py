@@ -21,6 +21,8 @@ from tests.support.import_files import (
     FORMATS,
     as_format,
     content_of,
+    envelope,
+    item,
     manifest,
     marked_disk,
     new_target,
@@ -77,6 +79,22 @@ def test_skipped_disk_takes_along_neither_its_namesake_nor_the_firmware(tmp_path
     job = prepare(tmp_path, {"a.raw": marked_disk(2, EFI_PARTITION), "A.raw": SYSTEM}, skipped=("a.raw",))
     copy_files(job, ignore)
     assert (has_content(job, SYSTEM), job.expected.firmware, job.expected.disks[0].name) == (True, "bios", "A.raw-2")
+
+
+@pytest.mark.parametrize("name", ["Large disk.raw", "empty-2"])
+def test_disk_of_another_size_may_be_excluded_as_in_release_0_4(tmp_path: Path, name: str) -> None:
+    items = "".join(
+        item(17, attributes=f'configuration="{size}"', InstanceID=n, HostResource=f"ovf:/disk/vmdisk{n}")
+        for n, size in enumerate("ssll")
+    )
+    description = envelope(("a.raw", "", "Large%20disk.raw", ""), items, '<Configuration id="s"/>')
+    files = {"web.ovf": description, "a.raw": SYSTEM, "Large disk.raw": DATA}
+    vm = prepare(tmp_path, files, skipped=(name,)).expected
+    assert [disk.name for disk in vm.disks] == ["a.raw", "empty"]
+    DiskChoice(skipped=(name,)).check(vm.disk_names, vm.disks_of_other_sizes)
+    for choice in (DiskChoice(skipped=("misspelt.raw",)), DiskChoice(order=(name,))):
+        with pytest.raises(Problem, match="the source has no disk"):
+            choice.check(vm.disk_names, vm.disks_of_other_sizes)
 
 
 def test_vmx_file_is_answered_with_what_to_import_instead(tmp_path: Path) -> None:

@@ -34,11 +34,13 @@ class DiskChoice(msgspec.Struct, frozen=True, kw_only=True):
             raise Invalid("body-invalid", phrase("all disks of the source are left out; an import needs at least one"))
         return sorted(taken, key=lambda at: order.index(keys[at]) if keys[at] in order else len(order))
 
-    def check(self, names: Sequence[str]) -> None:
-        """Raise Invalid unless the source has each named disk, and none is both ordered and skipped."""
-        keys = [_key(name) for name in names]
-        order, skipped = _split(self.order, keys), _split(self.skipped, keys)
-        for name in (*order, *skipped):
+    def check(self, names: Sequence[str], never_taken: Sequence[str] = ()) -> None:
+        """Raise Invalid unless the source has each named disk, and none is both ordered and skipped.
+
+        The disks of ``never_taken`` may be skipped, too."""
+        keys, others = [_key(name) for name in names], [_key(name) for name in never_taken]
+        order, skipped = _split(self.order, keys), _split(self.skipped, (*keys, *others))
+        for name in (*order, *(name for name in skipped if name not in others)):
             if name not in keys:
                 detail = phrase("the source has no disk {name}; it has: {names}", name=name, names=", ".join(names))
                 raise Invalid("body-invalid", detail)

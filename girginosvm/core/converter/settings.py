@@ -62,10 +62,12 @@ class DescribedVm(SourceVm, frozen=True, kw_only=True):
     """What a reader returns. ``disk_names`` also has the disks that the user has left out.
 
     ``disk_storages`` has the storage or datastore of each chosen disk, if the platform has such.
-    ``whole_networks`` has, for each interface in a port group of libvirt, its network without that group."""
+    ``whole_networks`` has, for each interface in a port group of libvirt, its network without that group.
+    ``disks_of_other_sizes`` are in an OVF, but not in the size that the VM gets."""
 
     kept: KeptSettings = KeptSettings()
     disk_names: tuple[str, ...] = ()
+    disks_of_other_sizes: tuple[str, ...] = ()
     nic_names: tuple[str, ...] = ()
     nic_places: tuple[NicPlace, ...] = ()
     disk_storages: tuple[str, ...] = ()

@@ -29,6 +29,7 @@ from girginosvm.hypervisor.storage.qcow2 import MAX_VIRTUAL
 
 _DESCRIPTIONS: Final = (".ovf", ".mf", ".cert")
 _MAX_REMARKS: Final = 10
+_EMPTY: Final = "empty"  # the name of a disk without a file
 
 
 class Contents(msgspec.Struct, frozen=True):
@@ -141,8 +142,11 @@ class FileSet:
         self._used.add(file)
         return file
 
+    def _matching(self, name: str) -> list[SourceFile]:
+        return [file for file in self._files if _key(file.name) in (_key(name), _key(unquote(name)))]
+
     def _named(self, name: str) -> SourceFile | None:
-        found = [file for file in self._files if _key(file.name) in (_key(name), _key(unquote(name)))]
+        found = self._matching(name)
         if len(found) > 1:
             raise found[0].refusal(phrase("several files have this name"))
         return self._use(found[0]) if found else None
@@ -188,7 +192,11 @@ class FileSet:
         assert answer.vm is not None
         disks = tuple([await self._disk_of_ovf(entry, ovf) for entry in answer.disks])
         described = (_described(disk, entry.capacity_bytes) for disk, entry in zip(disks, answer.disks, strict=True))
-        return Contents(replace(answer.vm, disks=tuple(described)), disks)
+        others = tuple(map(self._name_of_unread, answer.vm.disks_of_other_sizes))
+        return Contents(replace(answer.vm, disks=tuple(described), disks_of_other_sizes=others), disks)
+
+    def _name_of_unread(self, name: str) -> str:
+        return next((file.name for file in self._matching(name)), base_name(name)) if name else _EMPTY
 
     async def _disk_of_ovf(self, entry: OvfDisk, ovf: SourceFile) -> FileDisk | None:
         if entry.has_parent:
@@ -206,6 +214,6 @@ class FileSet:
 
 def _described(disk: FileDisk | None, capacity_bytes: int = 0) -> SourceDisk:
     if disk is None:
-        return SourceDisk(name="empty", path="", format="raw", size_bytes=capacity_bytes)
+        return SourceDisk(name=_EMPTY, path="", format="raw", size_bytes=capacity_bytes)
     name = disk.file.name
     return SourceDisk(name=name, path=name, format=disk.format, size_bytes=max(disk.size_bytes, capacity_bytes))

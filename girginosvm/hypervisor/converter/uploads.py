@@ -26,7 +26,8 @@ async def examine(directory: Path, choice: DiskChoice) -> Contents:
     names = distinct_names([disk.name for disk in whole.vm.disks])
     positions = choice.positions(names)
     disks = tuple(replace(whole.vm.disks[position], name=names[position]) for position in positions)
-    vm = replace(whole.vm, disks=disks, disk_names=names)
+    others = distinct_names((*names, *whole.vm.disks_of_other_sizes))[len(names) :]
+    vm = replace(whole.vm, disks=disks, disk_names=names, disks_of_other_sizes=others)
     chosen = replace(whole, vm=vm, disks=tuple(whole.disks[position] for position in positions))
     if positions[0] == 0:
         return chosen

@@ -81,7 +81,7 @@ async def _describe(
     """Read the source, and add the remarks that hold for each kind of source."""
     source, origin, remote = await _read_source(context, request, actor)
     choice = request.disk_choice()
-    choice.check(source.disk_names)
+    choice.check(source.disk_names, source.disks_of_other_sizes)
     level = await context.read(lambda reader: reader.level)
     kept, losses = choose_kept(source, can_keep=newest_version(CreateImport.action.levels, level) > 1, level=level)
     keeps_names = request.keep_interface_names

@@ -44,6 +44,7 @@ def parse_machine(data: bytes) -> tuple[DescribedVm, tuple[OvfDisk, ...]]:
     if len(systems) != 1:
         raise unsafe_image_error(f"the OVF describes {len(systems)} VMs instead of one; export each VM by itself")
     system = systems[0]
+    all_disks = list(root.iter("disk"))
     items = _choose_size(root, system)
     if max(len(items), len(list(root.iter("disk")))) > _MAX_DEVICES:
         raise unsafe_image_error(f"the OVF has more than {_MAX_DEVICES} devices")
@@ -64,6 +65,7 @@ def parse_machine(data: bytes) -> tuple[DescribedVm, tuple[OvfDisk, ...]]:
         has_tpm=_has_tpm(system, items),
         os="windows" if _is_windows(system) else "linux",
         disks=(),
+        disks_of_other_sizes=_files_of_removed(root, all_disks),
         nics=_virtualbox_nics(adapters) or tuple(map(_nic, cards)),
         remarks=(
             *_size_remarks(root),
@@ -145,6 +147,13 @@ def _choose_size(root: Element, system: Element) -> list[Element]:
     for parent in [each for each in root.iter() if not unused.isdisjoint(each)]:
         parent[:] = [each for each in parent if each not in unused]
     return [each for each in items if each not in unused]
+
+
+def _files_of_removed(root: Element, disks: list[Element]) -> tuple[str, ...]:
+    """Return the file names of those disks that the document no longer has."""
+    files, left = {each.get("id"): each.get("href", "") for each in root.iter("file")}, set(root.iter("disk"))
+    references = [disk.get("fileref", "") for disk in disks if disk not in left][:_MAX_DEVICES]
+    return tuple(_printable(reference and files.get(reference, reference)) for reference in references)
 
 
 def _is_same_device(general: Element, item: Element) -> bool:

@@ -116,7 +116,7 @@ class _Import:
             step = message("step.import-paused", why=as_value(task.problem.detail, task.problem.detail_said))
         await self._work.show(step)
         if task.state == "waiting":
-            self._guest.prepare_for_wait(task)
+            await self._guest.prepare_for_wait(task)
         else:
             await self._guest.close()
         if task.state == "waiting" and task.wave is not UNSET:

@@ -41,11 +41,16 @@ class GuestAccess:
         self._orders: asyncio.Queue[GuestOrder] = asyncio.Queue()
         self._job: asyncio.Task[GuestNetwork | Problem] | None = None
 
-    def prepare_for_wait(self, task: ImportTask) -> None:
-        """Start the appliance for the last pass now, unless the node has too many that wait."""
-        if task.guest_network and len(waiting := _waiting_vms(self._node)) < MAX_WAITING_APPLIANCES:
-            waiting.add(self._work.vm.id)
+    async def prepare_for_wait(self, task: ImportTask) -> None:
+        """Start the appliance for the last pass now, unless the node has too many that wait.
+
+        Then one that a pass has left unused is ended, such as after ESXi has locked the disks."""
+        waiting, vm = _waiting_vms(self._node), self._work.vm.id
+        if task.guest_network and len(waiting - {vm}) < MAX_WAITING_APPLIANCES:
+            waiting.add(vm)
             self._prepare()
+        else:
+            await self.close()
 
     def prepare_for_pass(self, task: ImportTask) -> None:
         """Start the appliance if it is needed after this pass. Changes that a trial has left unfinished are void."""
@@ -91,7 +96,8 @@ class GuestAccess:
         )
 
     def _prepare(self) -> None:
-        if self._job is None and not self._unfinished.exists():
+        """A job that has failed before its order is started again, since libguestfs or space may have come."""
+        if (self._job is None or self._job.done()) and not self._unfinished.exists():
             self._job = asyncio.create_task(self._run_job(self._orders))
 
     async def _carry_out(self, order: GuestOrder) -> GuestNetwork:

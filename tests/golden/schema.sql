@@ -103,7 +103,7 @@ CREATE TABLE backup_policy (
 , deleted_before_ms INTEGER NOT NULL DEFAULT 0, inherited_index INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE TABLE backup_report (
   channel TEXT PRIMARY KEY, minute INTEGER NOT NULL, next_ms INTEGER NOT NULL, reported_ms INTEGER NOT NULL
-) STRICT, WITHOUT ROWID;
+, zone TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE TABLE backup_roster (policy TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_roster_vm (
   policy TEXT NOT NULL, vm TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (policy, vm)
@@ -1458,7 +1458,7 @@ CREATE TABLE schedule (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, what TEXT NOT NULL, cron TEXT NOT NULL,
   keep INTEGER NOT NULL, next_ms INTEGER NOT NULL, last_ms INTEGER NOT NULL, result TEXT NOT NULL,
   operation TEXT NOT NULL
-, created_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
+, created_by TEXT NOT NULL DEFAULT '', zone TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE INDEX schedule_vm ON schedule (vm);
 CREATE TABLE second_factor (
   user TEXT PRIMARY KEY, id TEXT NOT NULL, sealed_secret TEXT NOT NULL, confirmed INTEGER NOT NULL DEFAULT 0,
@@ -2015,7 +2015,7 @@ CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_default (
   scope TEXT NOT NULL, owner TEXT NOT NULL, pool TEXT NOT NULL, network TEXT NOT NULL, firewall TEXT NOT NULL,
-  protection TEXT NOT NULL, PRIMARY KEY (scope, owner)
+  protection TEXT NOT NULL, one TEXT NOT NULL DEFAULT '1', PRIMARY KEY (scope, owner)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER list_vm_delete_protection_added AFTER INSERT ON vm_delete_protection BEGIN
   INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;

@@ -310,6 +310,12 @@ def test_table_has_the_address_and_the_firewall_of_each_vm(
         phone.locator(".status-note.fault").evaluate("note => note.scrollIntoView({block: 'center'})")
         assert check(phone, "import-table-waiting-phone") == []
 
+        press(page, "Trial boot… vm101")
+        submit(page)
+        trial = differs.locator(".status-note", has_text="its guest agent has answered")
+        expect(trial).to_be_visible(timeout=WORK_MS)
+        expect(differs.locator(".status-note.attn", has_text=f"the network will block {prefix}.101.")).to_be_visible()
+
         press(page, "Finish… vm101")
         expect(page.locator("dialog")).to_contain_text("A fixed address is blocked.")
         page.keyboard.press("Escape")
@@ -318,6 +324,7 @@ def test_table_has_the_address_and_the_firewall_of_each_vm(
         assert check(page, "import-address") == []
         submit(page)
         expect(differs).not_to_contain_text("A fixed address is blocked.")
+        expect(trial).not_to_contain_text("the network will block")
         press(page, "Change firewall… vm101")
         expect(page.locator("dialog")).to_be_visible()
         assert check(page, "import-firewall") == []

@@ -79,18 +79,24 @@ function pauseText(entries) {
   return entries.some((entry) => entry.installs_drivers) ? `${text} ${t("import.pause.drivers")}` : text;
 }
 
-function triedInterface({ number, result, expected, answered, has_ssh }) {
+function triedInterface({ number, result, expected, answered, has_ssh, blocked }) {
   const missing = ["disconnected", "untested"].includes(result) ? [] : expected.filter((each) => !answered.includes(each));
   const sentences = [
     t(`import.tried.${result}`, { number, addresses: answered.join(", ") }),
     answered.length && t(has_ssh ? "import.tried.ssh" : "import.tried.no-ssh"),
     missing.length && t("import.tried.missing", { addresses: missing.join(", ") }),
+    blocked.length && t("import.tried.blocked", { addresses: blocked.join(", ") }),
   ];
   return h("p", {}, sentences.filter(Boolean).join(" "));
 }
 
-function trialNote({ id, name, trial, trial_interfaces: tried = [] }) {
-  const isReached = tried.every(({ result }) => ["answered", "dhcp", "disconnected"].includes(result));
+function trialNote({ id, name, trial, trial_interfaces: results = [], interfaces = [] }) {
+  // The network of a trial blocks nothing, so a guest also answers on addresses that it cannot use later.
+  const tried = results.map((each) => {
+    const blocked = interfaces.find(({ number }) => number === each.number)?.blocked_addresses ?? [];
+    return { ...each, blocked: each.answered.filter((address) => blocked.includes(address)) };
+  });
+  const isReached = tried.every(({ result, blocked }) => ["answered", "dhcp", "disconnected"].includes(result) && !blocked.length);
   const shape = { running: "work", passed: isReached ? "ok" : "attn", unconfirmed: "attn", failed: "fault" }[trial?.result];
   if (!shape) return null;
   const show = () => showScreen(t("import.trial.screen", { name }), `/v1/imports/${id}/screenshot`);

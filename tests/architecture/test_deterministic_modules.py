@@ -125,6 +125,7 @@ SINGLE_NODE_FILES = (
     "trial.py",
     "trial_boot.py",
     "trial_leftovers.py",
+    "trial_network.py",
     "trial_vm.py",
     "package_choice.py",
     "upgrade.py",

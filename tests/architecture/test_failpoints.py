@@ -48,6 +48,7 @@ DRIVER_FILES = (
     "hypervisor/systemd_units.py",  # only reads
     # These run only in jobs of workers. The log records the end of a job, and one without that is repeated.
     "daemon/converter/",
+    "daemon/worker/jobs/guest_networks.py",
     "hypervisor/converter/",
     "daemon/worker/client.py",  # an agent that is killed at any of its steps ends the worker in the same way
 )
@@ -63,6 +64,7 @@ ASKS_SYSTEMD = "asks systemd, and changes nothing"
 ENDS_GUESTS = "daemon/guest_shutdown.py: nothing continues it; the host goes off, or the agent starts the guests again"
 REASONS = {
     "address.unlink": "removes the socket of an open backup, which the next worker would remove as well",
+    "oversized_user_data": READS_DATABASE,
     "has_quorum": "asks the raft process for the newest index, and changes nothing",
     "context.has_leader": "asks the raft process for its status, and changes nothing",
     "context.propose": PROPOSES,

@@ -123,6 +123,7 @@ MESSAGE_SOURCES = (
     "features/backup/vm_backup/reports.py",
     "features/backup/vm_backup/service.py",
     "features/transfer/vm_import/copying.py",
+    "features/transfer/vm_import/guest/access.py",
     "features/backup/vm_restore/handlers.py",
     "features/backup/vm_restore/live_pull.py",
     "features/ha/failover/decision.py",

@@ -73,6 +73,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ],
     ("raft/single_node.py", "code"): ["journal-full", "journal-faulty"],
     ("http/decode.py", "'query-invalid' if from_text else 'body-invalid'"): ["query-invalid", "body-invalid"],
+    ("daemon/api/duration_fields.py", "code"): ["query-invalid", "body-invalid"],
     ("http/limits.py", "self._code"): ["too-many-large-requests", "too-many-listeners", "too-many-uploads"],
     # Forwarded from another problem, or injected into the fake host by a test.
     ("hypervisor/shared_storage/ceph/connection.py", "failure.code"): [],

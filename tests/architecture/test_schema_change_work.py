@@ -27,6 +27,7 @@ SMALL_TABLES = {
     *("machine_state", "migration"),  # one row, and one for each schema change
     *("user", "token", "session", "sign_in_source"),  # of the staff; tenants have tables of their own
     *("plan", "traffic_volume", "plan_content"),  # at most one row for each of the 1,000 plans
+    "backup_report",  # at most one row for each of the 32 alert channels
 }
 _VALUES = {"INTEGER": "k", "BLOB": "CAST(k AS BLOB)"}
 _TEXT = "printf('%08d', k)"

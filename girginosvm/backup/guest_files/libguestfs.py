@@ -135,7 +135,7 @@ class Guestfs:
         if self._call("write", c_int, path, content, c_size_t(len(content))) == -1:
             raise self._error()
 
-    def text(self, name: str, *arguments: bytes) -> bytes:
+    def text(self, name: str, *arguments: bytes | Sequence[bytes]) -> bytes:
         """Call a function that returns a string."""
         if not (address := self._call(name, c_void_p, *arguments)):
             raise self._error()

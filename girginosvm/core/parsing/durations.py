@@ -69,7 +69,8 @@ def read_duration(text: str, scale: Scale = "seconds") -> Duration:
         raise UnclearDuration(_wrong_order(text))
     if is_bare and seconds and scale != "seconds":
         return Duration(seconds, _taken_as_seconds(text))
-    return Duration(seconds, _taken_as_minutes(text) if has_lone_m and scale == "days" else None)
+    is_doubtful = has_lone_m and (scale == "days" or (scale == "hours" and _has_capital_m(text)))
+    return Duration(seconds, _taken_as_minutes(text) if is_doubtful else None)
 
 
 def _suggests_months(text: str, units: list[str], scale: Scale) -> bool:
@@ -77,7 +78,11 @@ def _suggests_months(text: str, units: list[str], scale: Scale) -> bool:
     sizes = [_SECONDS[unit] for unit in units]
     if max(sizes[units.index("m") :]) >= _DAY_S or max(sizes) > _DAY_S:
         return True
-    return scale != "seconds" and re.search(r"[0-9 ]M(?![^\W\d])", text) is not None
+    return scale == "days" and _has_capital_m(text)
+
+
+def _has_capital_m(text: str) -> bool:
+    return re.search(r"[0-9 ]M(?![^\W\d])", text) is not None
 
 
 def _months_or_minutes(text: str) -> Message:

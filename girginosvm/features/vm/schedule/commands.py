@@ -148,10 +148,10 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
     ]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = tx.load_one(StoredSchedule, "SELECT * FROM schedule WHERE id = ?", (self.schedule,))
+        row = service.find_schedule(tx, self.schedule)
         if row is None:
             raise NotFound("schedule-missing", phrase("there is no schedule {schedule}", schedule=self.schedule))
-        tx.execute("DELETE FROM schedule WHERE id = ?", (self.schedule,))
+        service.delete_schedule(tx, self.schedule)
         times = _times_text(row.cron, row.zone)
         text = event_text("schedule.removed", name=get_vm(tx, row.vm).name, what=row.action, cron=times)
         tx.event("schedule.removed", "vm", row.vm, text)
@@ -174,10 +174,8 @@ class RunSchedule(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        row = tx.load_one(
-            StoredSchedule, "SELECT * FROM schedule WHERE id = ? AND next_ms <= ?", (self.schedule, tx.log_time_ms)
-        )
-        if row is None:
+        row = service.find_schedule(tx, self.schedule)
+        if row is None or row.next_ms > tx.log_time_ms:
             return {"result": "not-due"}
         if is_paused(tx):
             return {"result": "busy"}

@@ -29,6 +29,14 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND, backup=BY_COMMAND, customer_change=Delete()),
+        Holding(
+            "schedule_zone",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=BY_COMMAND,
+            backup=BY_COMMAND,
+            customer_change=Delete(),
+        ),
     ),
     reconcilers=SCHEDULES.reconcilers,
     event_messages={

@@ -13,13 +13,17 @@ def cron_as_written(tx: Tx, text: str) -> str:
 
 
 def without_zone(tx: Tx, zone: str) -> str:
-    """Run every schedule in UTC: its row has no column for a zone."""
+    """Run every schedule in UTC: there is no table for zones."""
     return ""
 
 
-def no_zone_column(reader: Reader) -> str:
-    """Return the SQL for the name of the only zone."""
-    return "'UTC'"
+def no_zone_sql(db: Reader | Tx) -> str:
+    """Return the SQL for the zone UTC, which all schedules have."""
+    return "''"
+
+
+def no_zone_to_delete(tx: Tx, schedule: str) -> None:
+    """Delete nothing: there is no table for zones."""
 
 
 def next_run_within_eight_years(tx: Tx, cron: Cron, after_ms: int) -> int:

@@ -9,19 +9,17 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.features.shared.answers import to_answer
 from girginosvm.features.shared.time_zone import zone_name
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.features.vm.schedule import legacy
 from girginosvm.features.vm.schedule.records import StoredSchedule
-from girginosvm.features.vm.schedule.service import schedules_of
+from girginosvm.features.vm.schedule.service import schedules_of, zone_sql
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.versions import since
 
 # A VM without a schedule has one row, with its own ID. The parameter is the action that `--without` names.
 _OF_ALL_VMS: Final = """SELECT ifnull(s.id, vm.id) AS id, ifnull(s.created_index, vm.created_index) AS created_index,
   vm.id AS vm_id, vm.name AS vm, vm.project, ifnull(s.id, '') AS schedule, s.next_ms, nullif(s.last_ms, 0) AS last_ms,
   ifnull(substr(s.what, 1, instr(s.what || ' ', ' ') - 1), '') AS action,
   ifnull(substr(s.what, instr(s.what || ' ', ' ') + 1), '') AS depth, ifnull(s.cron, '') AS cron,
-  iif(s.id IS NULL, '', {zone}) AS schedule_zone,
+  iif(s.id IS NULL, '', iif({zone} = '', 'UTC', substr({zone}, 1, instr({zone}, ' ') - 1))) AS schedule_zone,
   ifnull(s.keep, 0) AS keep, coalesce((SELECT state FROM operation WHERE id = s.operation), s.result, '') AS last_result
   FROM vm LEFT JOIN schedule s ON s.vm = vm.id AND ?1 = ''
   WHERE ?1 = '' OR NOT EXISTS (SELECT 1 FROM schedule o WHERE o.vm = vm.id AND o.what || ' ' LIKE ?1 || ' %')"""
@@ -89,11 +87,6 @@ def find_id(reader: Reader, text: str) -> str | None:
     return text if reader.one("SELECT 1 FROM schedule WHERE id = ?", (text,)) else None
 
 
-@since(level=5, before=legacy.no_zone_column)
-def _zone_name_sql(reader: Reader) -> str:
-    return "iif(s.zone = '', 'UTC', substr(s.zone, 1, instr(s.zone, ' ') - 1))"
-
-
 def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
     state = reader.value("SELECT state FROM operation WHERE id = ?", (row.operation,))
     return Schedule(
@@ -147,7 +140,7 @@ class ListAllSchedules(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> SchedulesOfVms:
         request = msgspec.structs.replace(self, sort=self.sort or "vm")
-        sql = _OF_ALL_VMS.format(zone=_zone_name_sql(reader))
+        sql = _OF_ALL_VMS.format(zone=zone_sql(reader))
         rows, cursor = fetch_page(
             reader, sql, _COLUMNS, request, indexed_fields=frozenset({"vm"}), sql_params=(self.without or "",)
         )

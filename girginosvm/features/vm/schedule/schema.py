@@ -1,4 +1,4 @@
-"""The table of schedules."""
+"""The table of schedules, and that of the time zones of those which do not run in UTC."""
 
 from typing import Final
 
@@ -21,5 +21,12 @@ END;
         level=2,
     ),
     SchemaChange(2, "ALTER TABLE schedule ADD COLUMN created_by TEXT NOT NULL DEFAULT '';", level=3),
-    SchemaChange(3, "ALTER TABLE schedule ADD COLUMN zone TEXT NOT NULL DEFAULT '';", level=5),
+    SchemaChange(
+        3,
+        """
+CREATE TABLE schedule_zone (schedule TEXT PRIMARY KEY, vm TEXT NOT NULL, zone TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE INDEX schedule_zone_vm ON schedule_zone (vm);
+""",
+        level=5,
+    ),
 )

@@ -1,4 +1,4 @@
-"""Reads and inserts the rows of schedules, for this and for other features."""
+"""Reads, inserts and deletes the rows of schedules, for this and for other features."""
 
 from __future__ import annotations
 
@@ -22,9 +22,21 @@ class ImportedSchedule(msgspec.Struct, frozen=True):
     zone: str | msgspec.UnsetType = msgspec.UNSET  # unset: UTC
 
 
+@since(level=5, before=legacy.no_zone_sql)
+def zone_sql(db: Reader | Tx) -> str:
+    """Return the SQL for the stored zone of the schedule ``s``. It is empty for UTC."""
+    return "ifnull((SELECT zone FROM schedule_zone WHERE schedule = s.id), '')"
+
+
+def find_schedule(db: Reader | Tx, schedule: str) -> StoredSchedule | None:
+    """Return the schedule with this ID."""
+    return db.load_one(StoredSchedule, f"SELECT *, {zone_sql(db)} AS zone FROM schedule s WHERE id = ?", (schedule,))
+
+
 def schedules_of(db: Reader | Tx, vm: str) -> list[StoredSchedule]:
     """Return the schedules of a VM, the oldest first."""
-    return db.load(StoredSchedule, "SELECT * FROM schedule WHERE vm = ? ORDER BY created_index, id", (vm,))
+    sql = f"SELECT *, {zone_sql(db)} AS zone FROM schedule s WHERE vm = ? ORDER BY created_index, id"
+    return db.load(StoredSchedule, sql, (vm,))
 
 
 def exported_schedules(db: Reader | Tx, vm: str) -> tuple[ImportedSchedule, ...]:
@@ -47,8 +59,20 @@ def next_run_ms(tx: Tx, cron: Cron, after_ms: int) -> int:
 def insert_schedule(tx: Tx, vm: str, schedule: ImportedSchedule) -> int:
     """Insert a schedule, and return the time of its first run."""
     columns = msgspec.structs.asdict(schedule)
-    if zone := _usable_zone(tx, columns.pop("zone") or ""):
-        columns["zone"] = zone
+    zone = _usable_zone(tx, columns.pop("zone") or "")
     next_ms = next_run_ms(tx, parse_cron(schedule.cron, zone), tx.log_time_ms)
+    if zone:
+        tx.insert("schedule_zone", schedule=schedule.id, vm=vm, zone=zone)
     tx.insert("schedule", created_index=tx.index, vm=vm, next_ms=next_ms, last_ms=0, result="", operation="", **columns)
     return next_ms
+
+
+@since(level=5, before=legacy.no_zone_to_delete)
+def _delete_zone(tx: Tx, schedule: str) -> None:
+    tx.execute("DELETE FROM schedule_zone WHERE schedule = ?", (schedule,))
+
+
+def delete_schedule(tx: Tx, schedule: str) -> None:
+    """Delete a schedule with its zone."""
+    tx.execute("DELETE FROM schedule WHERE id = ?", (schedule,))
+    _delete_zone(tx, schedule)

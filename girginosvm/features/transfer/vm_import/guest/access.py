@@ -125,7 +125,7 @@ class GuestAccess:
     async def _run_job(self, orders: asyncio.Queue[GuestOrder]) -> GuestNetwork | Problem:
         try:
             if self._node.settings.fake_host:
-                from girginosvm.hypervisor.fake.guest_networks import carry_out  # a real host never loads it
+                from girginosvm.hypervisor.converter.fake_guest import carry_out  # a real host never loads it
 
                 return await carry_out(self._node.host, await orders.get())
             uses_kvm = (await self._node.host.facts.kvm()).works

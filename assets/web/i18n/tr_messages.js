@@ -407,7 +407,7 @@ export default {
   "says.step.cancelling": "iptal ediliyor",
   "says.step.import-queued": "bu düğümdeki başka bir içe aktarmanın disklerini kopyalaması bekleniyor",
   "says.step.import-wave": "aynı sunucudaki diğer sanal makinelerin kopyalanması bekleniyor",
-  "says.step.import-trial": "kopya, ağ bağlantısı olmadan başlatılıyor",
+  "says.step.import-trial": "kopya, yalıtılmış olarak başlatılıyor",
   "says.step.import-fetching": "dosyalar, yüklendikleri düğümden alınıyor",
   "says.step.import-copying": "kaynağın diskleri kopyalanıyor",
   "says.step.import-waiting": "kaynağın kapatılması ve içe aktarmanın tamamlanması bekleniyor",

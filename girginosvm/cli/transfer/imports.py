@@ -96,6 +96,7 @@ def _try(invocation: Invocation, client: Client, console: Console) -> int:
     remote.print_answer(shown if invocation.is_table else found, invocation, None, console)
     if invocation.is_table:
         console.print_paragraphs([describe_interface(each) for each in found.get("trial_interfaces", ())])
+    _print_warnings(found, invocation, console)
     if invocation.is_table and look:
         said = "No guest agent has answered. " if trial["result"] == "unconfirmed" else ""
         console.print_paragraphs([f"{said}Look at its screen: {look}"])
@@ -294,5 +295,10 @@ def _print_remarks(value: dict[str, Any], invocation: Invocation, console: Conso
     console.stdout.flush()
     for remark in value["remarks"] if invocation.is_table else ():
         console.print_message(f"Note: {remark['says']}.")
+    _print_warnings(value, invocation, console)
+
+
+def _print_warnings(value: dict[str, Any], invocation: Invocation, console: Console) -> None:
+    console.stdout.flush()
     for warning in value.get("warnings", ()) if invocation.is_table else ():  # previews and older nodes have none
         console.print_message(f"Warning: {warning}")

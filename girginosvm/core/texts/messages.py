@@ -39,7 +39,7 @@ MESSAGES: Final = {
     "step.saving-memory": "saving the memory",
     "step.import-queued": "waiting until another import on this node has copied its disks",
     "step.import-wave": "waiting until other VMs of the same host are copied",
-    "step.import-trial": "booting the copy without network",
+    "step.import-trial": "booting the copy in isolation",
     "step.import-fetching": "getting the files from the node to which they were uploaded",
     "step.import-copying": "copying the disks of the source",
     "step.import-waiting": "waiting until the source is shut down and the import is finished",

@@ -42,8 +42,15 @@ def test_months_as_restic_writes_them_are_refused_in_every_option(text, scale):
         read_duration(text, scale)
 
 
-@pytest.mark.parametrize("text", ["1M", "6 M", "1m12h", "12h1d"])
-def test_capital_m_and_a_wrong_order_are_taken_only_for_timeouts(text):
+@pytest.mark.parametrize("text", ["1M", "6 M"])
+def test_capital_m_is_refused_where_months_are_usual(text):
+    assert read_duration(text, "seconds").warning is None
+    with pytest.raises(UnclearDuration, match="months"):
+        read_duration(text, "days")
+
+
+@pytest.mark.parametrize("text", ["1m12h", "12h1d"])
+def test_wrong_order_is_taken_only_for_timeouts(text):
     assert read_duration(text, "seconds").warning is None
     for scale in ("hours", "days"):
         with pytest.raises(UnclearDuration, match="months"):
@@ -55,6 +62,7 @@ def test_capital_m_and_a_wrong_order_are_taken_only_for_timeouts(text):
     [
         ("3m", "days", 180, "not months"),
         ("14d1m", "days", 14 * DAY_S + 60, "not months"),
+        ("90M", "hours", 5400, "not months"),
         ("90", "days", 90, "means 90 seconds"),
         ("120", "hours", 120, "means 120 seconds"),
     ],

@@ -15,7 +15,8 @@ from girginosvm.state.versions import since
 
 _PLANNED: Final = phrase(
     "so that the guest's interfaces keep their names, the import writes files into /etc/systemd/network and "
-    "/etc/udev/rules.d of the copy, and if needed into /etc/cloud; --no-keep-interface-names turns that off"
+    "/etc/udev/rules.d of the copy, and if needed into /etc/cloud; it also gives the interfaces the fixed addresses "
+    "that it finds in the guest; --no-keep-interface-names turns both off"
 )
 _RENAMED: Final = phrase(
     "Linux may give the interfaces other names, and then does not apply their addresses; if the guest has no network, "

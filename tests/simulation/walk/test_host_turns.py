@@ -152,6 +152,31 @@ def test_vm_that_a_user_stops_or_deletes_during_the_turn_is_not_missing(action):
     run_with_hosts(sequence)
 
 
+@pytest.mark.parametrize(("action", "state"), [("PauseVm", "paused"), ("HibernateVm", "hibernated")])
+def test_vm_that_a_user_pauses_or_hibernates_during_the_turn_is_not_missing(action, state):
+    async def sequence(run, hosts):
+        await add_protected_vm(run)
+        home = run.find_vm("db").node
+        await begin(run, hosts, kind="reboot", names=[home])
+        await until(run, lambda: not run.cluster.node(home).is_on)
+        assert await run.do(action, vm="db") == ""
+        await until(run, lambda: run.find_vm("db").state == state)
+        assert (await rest(run, 60), missing(run), run.find_vm("db").state) == ("done", [], state)
+
+    run_with_hosts(sequence)
+
+
+@pytest.mark.parametrize(("action", "state"), [("PauseVm", "paused"), ("HibernateVm", "hibernated")])
+def test_vm_that_was_paused_or_hibernated_before_the_turn_stays_so(action, state):
+    async def sequence(run, hosts):
+        await step(run, action, vm="web")
+        home = run.find_vm("web").node
+        await begin(run, hosts, kind="reboot", names=[home])
+        assert (await rest(run, 60), missing(run), run.find_vm("web").state) == ("done", [], state)
+
+    run_with_hosts(sequence)
+
+
 def test_copy_whose_pool_is_not_mounted_is_named_and_catches_up_after_the_repair(impatient):
     async def sequence(run, hosts):
         await step(run, "AddPool", name="big", path="/srv/big")

@@ -1,7 +1,7 @@
 """Asks a host itself which VMs, pools, bridges, devices and copies it has.
 
 The reports in the database may be from before its boot. So the database only says what the host still needs: a thing
-that a user has stopped, moved or deleted is not looked for.
+that a user has stopped, paused, hibernated, moved or deleted is not looked for.
 """
 
 from __future__ import annotations
@@ -38,9 +38,11 @@ _POOL_ANSWER_S: Final = 10
 _MAX_VALUE_LENGTH: Final = 400
 _DRBD: Final = "DRBD"  # the key that stands for all copies
 # A VM that has left by a maintenance, a shutdown or a failover has to run on its new node.
+# The power of a hibernated VM is off, but that of a paused one is on.
 _VMS: Final = """SELECT vm.id, vm.name, vm.node, node.name AS node_name, ifnull(f.state, '') AS state,
   ifnull(f.reason, '') AS reason, ifnull(f.problem, '') AS problem FROM vm JOIN node ON node.id = vm.node
-  LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.power = 'on' AND vm.doomed = '' AND vm.id IN (
+  LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.power = 'on' AND vm.doomed = ''
+  AND vm.id NOT IN (SELECT vm FROM vm_pause) AND vm.id IN (
     SELECT id FROM vm WHERE node = ?1 UNION SELECT vm FROM vm_home WHERE node = ?1
     UNION SELECT vm FROM replica WHERE node = ?1) ORDER BY vm.name, vm.id"""
 _UNMANAGED: Final = """SELECT name FROM vm_foreign WHERE node = ? AND state = 'running'

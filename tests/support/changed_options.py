@@ -30,4 +30,5 @@ CHANGED_OPTIONS = VmOptions(
     trunks=((0, "10,20-29"),),
     nested=True,
     is_nesting_of_plan=True,
+    added_keys_user="ada",
 )

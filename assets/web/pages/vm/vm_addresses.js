@@ -67,7 +67,7 @@ export function accessSection(vm, details) {
   );
 }
 
-const SSH_TABLES = ["image_detail", "firewall", "security_group", "port_forward", "port_forward_range"];
+const SSH_TABLES = ["image_detail", "vm_option", "firewall", "security_group", "port_forward", "port_forward_range"];
 
 function imageButton(vm) {
   const image = [...rowsOf("images").values()].find(({ name }) => name === vm.image);

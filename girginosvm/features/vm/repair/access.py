@@ -14,7 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.repair.root_password_service import forget_password
 from girginosvm.features.vm.vm import tasks
-from girginosvm.features.vm.vm.options import get_options
+from girginosvm.features.vm.vm.options import get_options, set_added_keys_user
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.state.event_buffer import without_long_values
 from girginosvm.state.tx import Tx
@@ -62,6 +62,7 @@ class AddSshKeysTask(tasks.Task, frozen=True, kw_only=True):
     is_confined: bool | msgspec.UnsetType = msgspec.UNSET
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        set_added_keys_user(tx, vm.id, self.user)
         text = event_text("vm.ssh-keys-added", name=vm.name, user=self.user)
         fields = {"keys": "\n".join(self.keys)}
         tx.event(

@@ -1,4 +1,4 @@
-"""Finds the `ssh` command that leads into a VM, from what the VM got at its creation and from its networks."""
+"""Finds the `ssh` command that leads into a VM, from the keys that the VM has got and from its networks."""
 
 import re
 import shlex
@@ -25,6 +25,7 @@ _PORT: Final = 22
 _DAY_OF_DOWNLOAD: Final = re.compile(r"-\d{8}(-\d+)?$")  # a later pull adds it to the name of the old image
 Obstacle = Literal["", "not-set-up", "no-key", "no-login", "user-data", "no-address", "no-forward", "firewall"]
 Way = Literal["", "direct", "forward", "jump"]
+_WITHOUT_KEYS: Final = ("no-key", "no-login", "user-data")  # keys that are added later remove these obstacles
 NOTES: Final[dict[str, str]] = {
     "not-set-up": "girginosvm has not set up a Linux user in this VM",
     "no-key": "the VM got no SSH key when it was created; use its console, or vm inject-ssh-key",
@@ -114,6 +115,8 @@ def describe_command(reader: Reader, vm: Vm, login: Login, *, forward_host: str 
 
     Tenants must not learn the address of a node. For them, ``forward_host`` is where forwarded ports are, or empty.
     """
+    if login.obstacle in _WITHOUT_KEYS and (user := get_options(reader, vm.id).added_keys_user):
+        login = Login(user)
     if login.obstacle:
         return SshCommand(obstacle=login.obstacle, note=NOTES[login.obstacle])
     nics = [nic for nic in sorted(interfaces_of(reader, vm.id), key=lambda nic: nic.n) if nic.primary]

@@ -24,7 +24,7 @@ from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.lost_images import give_up_creations
-from girginosvm.features.vm.vm.options import end_trunks
+from girginosvm.features.vm.vm.options import end_trunks, set_added_keys_user
 from girginosvm.features.vm.vm.records import StoredTask, Vm, disks_of
 from girginosvm.features.vm.vm.rows import next_generation, retain_disk, set_delete_protection, update_vm
 from girginosvm.features.vm.vm.service import get_vm
@@ -64,6 +64,7 @@ def _forget_customer(tx: Tx, vm: str) -> None:
     By the external ID, a billing system would suspend or delete the VM with the former customer's service.
     """
     update_vm(tx, vm, ssh_keys="[]", user_data="")
+    set_added_keys_user(tx, vm, "")
     if has_strict_contracts(tx):
         update_vm(tx, vm, external_id="")
 

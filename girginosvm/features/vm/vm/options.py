@@ -74,6 +74,7 @@ OPTIONS: Final = (
     Option("trunks", "identity", since=4),
     Option("nested", "vm", since=5, guest_lacks="size"),
     Option("is_nesting_of_plan", "vm", since=5),
+    Option("added_keys_user", "setup", since=5, is_reset_by_rebuild=True),
 )
 
 
@@ -127,6 +128,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     trunks: tuple[tuple[int, str], ...] = ()  # the number of an interface, and its VLANs
     nested: bool | None = None  # nested virtualization; None: the safeguard nested-vms decides
     is_nesting_of_plan: bool = False  # ``nested`` came from a plan, and was not chosen for this VM
+    added_keys_user: str = ""  # the user in the guest who has last got keys through the guest agent
 
     def with_nesting(self, own: bool | None, of_plan: bool | None) -> VmOptions:
         """Return these options with the VM's own choice about nested virtualization, or else with that of its plan."""
@@ -214,6 +216,12 @@ def forget_removed_disks(tx: Tx, vm: str) -> None:
     """Keep a later disk from getting the serial number and the boot order of one that had its number."""
     numbers = tx.column("SELECT n FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
     change_options(tx, vm, lambda options: options.with_disk_numbers({number: number for number in numbers}))
+
+
+def set_added_keys_user(tx: Tx, vm: str, user: str) -> None:
+    """Record which user in the guest has got SSH keys. A feature level that cannot store that gets no row."""
+    if "added_keys_user" not in options_after(tx.level):
+        change_options(tx, vm, lambda options: msgspec.structs.replace(options, added_keys_user=user))
 
 
 def end_trunks(tx: Tx, vm: str) -> None:

@@ -15,14 +15,16 @@ from girginosvm.features.network.ipam.port_forward_commands import AddForward
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.storage.image.ownership import ChangeImage
+from girginosvm.features.vm.repair.access import AddSshKeys
 from girginosvm.features.vm.repair.ssh_command import ShowSshCommand, default_login, describe_command
 from girginosvm.features.vm.repair.ssh_command_handlers import login_with_user_data, show_ssh_command
 from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.incident_records import lose
 from tests.support.node_records import create_vm
-from tests.support.replica_records import create_members, run_vm
+from tests.support.replica_records import create_members, report_vm, run_vm
 from tests.support.self_service import SSH_KEY
 
 
@@ -62,6 +64,17 @@ async def test_command_needs_a_user_with_a_key_an_address_and_an_open_port(engin
     assert await show(new_vm(engine, "windows", network=lan, os="windows")) == "not-set-up"
     engine.run(ChangeImage(image=image, login=""))
     assert await show(vm) == "no-login"
+
+
+async def test_vm_without_a_key_gets_the_command_of_the_user_who_gets_one_later(engine: Engine, show) -> None:
+    lan = engine.run(AddNetwork(name="lan", bridge="br0", cidr="203.0.113.0/24"))["network"]
+    vm = new_vm(engine, "keyless", network=lan, address="203.0.113.9", firewall="ssh-only", ssh_keys=())
+    report_vm(engine, vm, agent=True)
+    engine.run(AddSshKeys(vm=vm, keys=SSH_KEY, user="ada"))
+    assert await show(vm) == "no-key"
+    (task,) = engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)
+    engine.run(ReportTask(vm=vm, node=NODE, task=task["created_index"], result={}))
+    assert await show(vm) == "ssh ada@203.0.113.9"
 
 
 def test_vm_that_has_lost_its_image_has_the_login_that_belongs_to_the_name(engine: Engine, image: str) -> None:

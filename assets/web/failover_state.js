@@ -6,7 +6,7 @@ import { reloadSoon, rowsOf, stream, watch, watchStream } from "./store.js";
 const MIN_NODES = 3;
 const RELOAD_MS = 30_000;
 // Those that need a person come first.
-const ORDER = ["frozen", "degraded", "held", "unprotected", "failover-paused", "unknown", "protected", "stopped"];
+const ORDER = ["frozen", "degraded", "held", "unprotected", "failover-paused", "unknown", "protected", "stopped", "hibernated"];
 
 /** The cluster's settings, such as `armed`; undefined until they are loaded. */
 export const failoverPolicy = () => rowsOf("failover").get("cluster");

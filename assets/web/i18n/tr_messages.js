@@ -963,6 +963,7 @@ export default {
   "says.ha.not-replicated": "disklerinin başka bir düğümde kopyası yok",
   "says.ha.paused": "bu sanal makinenin koruması duraklatıldı",
   "says.ha.stopped": "sanal makine durdurulmuş",
+  "says.ha.hibernated": "sanal makine hazırda bekletiliyor",
   "says.ha.storage-lost": "{node}, {pools} depolama havuzuna erişemiyor; sanal makine havuza erişebilen {standby} üzerinde başlıyor",
   "says.ha.migrating": "sanal makine ya da diskleri taşınıyor",
   "says.ha.standby-unreachable": "standby düğümüne ({standby}) erişilemiyor",

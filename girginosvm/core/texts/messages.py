@@ -120,6 +120,7 @@ MESSAGES: Final = {
     "ha.not-now": "the standby node cannot take the VM over at the moment",
     "ha.paused": "failover is paused for this VM",
     "ha.stopped": "the VM is stopped",
+    "ha.hibernated": "the VM is hibernated",
     "ha.migrating": "the VM or its disks are being moved",
     "ha.standby-unreachable": "its standby node {standby} is unreachable",
     "ha.behind": "the copy on {standby} may lack its last writes",

@@ -305,3 +305,16 @@ async def test_preview_of_a_recovery_foresees_the_refusal_for_a_hibernated_vm(ru
     await run.do("cut_power", node="h1", seconds=20)
     preview = _foresee(run.cluster.engine.reader, run.find_vm("web").id, RecoveryRequest(), 0, None)
     assert preview.refusal.code == await run.do("RecoverVm", vm="web") == "vm-hibernated"
+
+
+@with_destination
+async def test_list_of_protections_calls_a_hibernated_vm_hibernated(run):
+    def shown():
+        (item,) = run.cluster.list("ListProtections", all=True)
+        return item.state, item.detail
+
+    await protect(run)
+    await step(run, "HibernateVm", vm="web")
+    assert shown() == ("hibernated", "the VM is hibernated")
+    await step(run, "HibernateVm", vm="web", discard_memory=True)
+    assert shown() == ("stopped", "the VM is stopped")

@@ -46,6 +46,7 @@ from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import needed_node
 from girginosvm.features.shared.timestamps import readable_time, rfc3339
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
+from girginosvm.features.vm.pause.records import is_hibernated
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -245,7 +246,17 @@ def _while_cut_off(item: responses.Protection, frozen: VmOnHost | None) -> respo
 def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int) -> responses.Protections:
     columns = _VM_COLUMNS | ({"urgency": "urgency", "prepared": "is_still_prepared"} if sql == _ALL else {})
     rows, cursor = load_page(WatchedVm, reader, sql, columns, request, sql_params=params)
-    return responses.Protections(_protections(reader, rows), cursor, reader.applied_index)
+    items = [_with_hibernation(reader, item) for item in _protections(reader, rows)]
+    return responses.Protections(items, cursor, reader.applied_index)
+
+
+def _with_hibernation(reader: Reader, item: responses.Protection) -> responses.Protection:
+    """A failover treats a hibernated VM as a stopped one, but a list calls it what the list of VMs does."""
+    if item.state != "stopped" or not reader.has_table("vm_hibernation") or not is_hibernated(reader, item.id):
+        return item
+    reasons = [message("ha.hibernated") if each.code == "ha.stopped" else each for each in item.messages]
+    detail = "; ".join(each.text for each in (*reasons, *item.warnings))
+    return msgspec.structs.replace(item, state="hibernated", detail=detail, messages=reasons)
 
 
 def _load_vm(reader: Reader, vm: str) -> WatchedVm:

@@ -24,6 +24,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     one, such as a processor that allows no live migration. ``detail`` has both. ``failovers``: those of the last hour
     that count towards a hold. If it would be taken over, the VM would run ``starts_after_ms`` after the failure, and
     have its network after ``network_after_ms``; its guest then has to boot.
+    In lists, the state of a stopped VM with saved memory is hibernated.
     A node that is cut off from the cluster has only two states: frozen, for a VM of its own host, and unknown.
     ``resets`` are those of a hung guest, which have a hold of their own.
 

@@ -95,7 +95,7 @@ def test_ceph_pool_is_created_from_a_keyring_checked_and_changed(nodes: Nodes, p
     page = panel.go("storage/ceph/new?name=fast&ceph_monitors=127.0.0.1&ceph_pool=ssd")
     page.fill("#f-key", f"[client.gvm]\nkey = {OTHER_KEY}")
     press(page, "Create fast")
-    expect(page.get_by_role("alert")).to_contain_text("has failed its trial")
+    expect(page.get_by_role("alert")).to_contain_text("has failed its test")
     keyring = f"[client.gvm]\r\n\tkey = {KEY}\r\n".encode("utf-16")
     page.set_input_files(
         "#f-key + input[type=file]", {"name": "gvm.keyring", "mimeType": "text/plain", "buffer": keyring}
@@ -106,9 +106,12 @@ def test_ceph_pool_is_created_from_a_keyring_checked_and_changed(nodes: Nodes, p
     expect(page.locator("#f-ceph_monitors")).to_have_value(re.compile("mon addr"))
     expect(page.locator(".equivalents")).to_contain_text("--key-file FILE")
     expect(page.locator(".equivalents")).not_to_contain_text(KEY)
+    page.get_by_label("Use for new VMs").check()
     panel.look("create", "Monitörler")
     press(page, "Create fast")
     expect(page.get_by_text("Reaches the pool")).to_have_count(3)
+    assert nodes["n1"].call("GET", "/v1/vm-defaults")["pool"] == "fast"
+    nodes["n1"].call_ok("POST", "/v1/vm-defaults", {"pool": ""})
     panel.go(f"storage/{nodes['n1'].call('GET', '/v1/pools/fast')['id']}")
     press(page, "Check…")
     submit(page)
@@ -116,7 +119,7 @@ def test_ceph_pool_is_created_from_a_keyring_checked_and_changed(nodes: Nodes, p
     panel.open_dialog("change", "Change access…", "Erişimi değiştir…")
     expect(page.locator("#f-ceph_monitors")).to_have_value("127.0.0.1")
     send_dialog(page, key=OTHER_KEY)
-    expect(page.locator("dialog")).to_contain_text("has failed its trial")
+    expect(page.locator("dialog")).to_contain_text("has failed its test")
     submit(page, key="", ceph_monitors="127.0.0.1, 127.0.0.2")
     expect(page.locator("#detail")).to_contain_text("127.0.0.2")
 

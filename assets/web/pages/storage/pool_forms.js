@@ -1,6 +1,9 @@
 // The forms that create a storage pool: one on each node, on empty disks, on Ceph, or on NFS.
 import { h } from "../../components/dom.js";
+import { checkbox } from "../../components/forms/fields.js";
 import { keyFileInput } from "../../components/forms/file_text.js";
+import { toast } from "../../components/toast.js";
+import { send } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { DISK_FIELD } from "./empty_disks.js";
@@ -49,6 +52,16 @@ function intro(current) {
   );
 }
 
+/** Adds the checkbox that does what `--default` does: after its creation, the pool becomes the default of new VMs. */
+function behaviourOf(fields) {
+  const box = checkbox(t("pool.as-default"), { id: "f-default" });
+  const row = h("div", { class: "row" }, h("span"), h("div", {}, box), h("p", { class: "description" }, t("pool.as-default.say")));
+  [...fields.element.querySelectorAll(".row")].findLast((each) => !each.closest("details")).after(row);
+  // The pool exists by now, so a failure is only reported.
+  const showFailure = (problem) => toast(t("pool.as-default.failed", { why: problem.message }), "fault");
+  return { sent: ({ pool }) => box.firstChild.checked && send("POST", "/v1/vm-defaults", { pool }).catch(showFailure) };
+}
+
 const poolForm = (kind, options) => ({
   action: "AddPool",
   method: "POST",
@@ -60,6 +73,7 @@ const poolForm = (kind, options) => ({
   list: "pools",
   button: "create.name",
   done: () => to("storage"),
+  behaviourOf,
   ...options,
   overrides: { reserve_percent: { "x-unit": "%" }, ...options.overrides },
 });

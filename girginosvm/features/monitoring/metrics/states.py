@@ -70,7 +70,7 @@ def _shared_pool_gauges(reader: Reader, heard: dict[str, str]) -> list[Gauge]:
         Gauge("shared_pool_capacity_bytes", "Size of the pool.", capacity),
         Gauge("shared_pool_free_bytes", "Free space of the pool.", free),
         Gauge("shared_pool_health", "1 for each pool; its label has what the storage reports.", health),
-        Gauge("shared_pool_fence_proved", "1 if the pool is claimed, and its fence has passed its last trial.", proved),
+        Gauge("shared_pool_fence_proved", "1 if the pool is claimed, and has passed its last fencing test.", proved),
         Gauge("shared_pool_waiting_vms", "Number of guests whose disks in the pool do not answer.", waiting),
     ]
 

@@ -31,7 +31,7 @@ from girginosvm.state.tx import Tx
 PoolId = Annotated[str, field("ID of the pool.", max_length=64)]
 Revision = Annotated[int, field("Revision of the pool's settings that this is about.", ge=1)]
 _Key = Annotated[str, field("Key of the Ceph user.", secret="seal", max_length=1000)]
-_Proof = Annotated[FenceProof, field("Result of the trial of the fence.")]
+_Proof = Annotated[FenceProof, field("Result of the fencing test.")]
 
 
 def require_no_rehearsal(db: Database) -> None:
@@ -165,7 +165,7 @@ class StorePoolSettings(Command, frozen=True, kw_only=True):
 @action(
     "POST /v1/shared-pools/{pool}/proof",
     permission="pool.report",
-    summary="Store the result of the trial of a fence",
+    summary="Store the result of a fencing test",
     audit="check storage pool {pool}",
     response=dict[str, str],
     levels=(4,),

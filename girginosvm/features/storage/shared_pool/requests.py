@@ -105,7 +105,7 @@ class PoolTrialAnswer(msgspec.Struct, frozen=True, kw_only=True):
 @action(
     "GET /v1/shared-pools/trial",
     permission="pool.create",
-    summary="Do one step of the trial of a shared pool on the connected node",
+    summary="Do one step of the test of a shared pool on the connected node",
     response=PoolTrialAnswer,
 )
 class TryPool(AgentRequest, frozen=True, kw_only=True):

@@ -13,8 +13,8 @@ from girginosvm.state.records import Database
 class SharedPoolDetails(msgspec.Struct, frozen=True, kw_only=True):
     """The settings and the state of a pool on Ceph or NFS.
 
-    ``claimed``: false while nothing starts, is fenced or is deleted in it. ``fence``: the result of its last trial, at
-    ``fence_at``, which took ``fence_ms``. ``orphans``: disks that belong to no VM; see `storage disk retain`.
+    ``claimed``: false while nothing starts, is fenced or is deleted in it. ``fence``: the result of its last fencing
+    test, at ``fence_at``, which took ``fence_ms``. ``orphans``: disks that belong to no VM; see `storage disk retain`.
     """
 
     ceph_monitors: tuple[str, ...] = ()

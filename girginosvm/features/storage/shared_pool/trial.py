@@ -93,7 +93,7 @@ class Trial:
             for nodes in by_cause.values()
         )
         first = failures[next(iter(by_cause.values()))[0]]
-        detail = phrase("storage pool {name} has failed its trial on {reasons}", name=self._name, reasons=reasons)
+        detail = phrase("storage pool {name} has failed its test on {reasons}", name=self._name, reasons=reasons)
         return type(first)(first.code, detail, hint=self._with_name(first.hint_message or first.hint))
 
     def _cause(self, problem: Problem) -> Message | str:

@@ -151,7 +151,7 @@ def open_trial(ceph: Session, name: str) -> str:
 def write_trial(ceph: Session, name: str) -> bool:
     """Write with that client. Returns False only if it is blocklisted."""
     if name not in _trials:
-        raise HostError("volume-failed", phrase("the trial of {disk} was interrupted; try again", disk=name))
+        raise HostError("volume-failed", phrase("the fencing test with {disk} was interrupted; try again", disk=name))
     try:
         _trials[name][1].write(0, b"girginosvm".ljust(512))
     except OSError as error:

@@ -18,7 +18,7 @@ from tests.support.node_processes import create_qcow2
 from tests.support.panel_sessions import OpenPanel, add_users, expect_toast, panel_sessions, press, submit
 from tests.support.project_teams import furnish_project
 from tests.support.shared_pools import KEY
-from tests.support.vm_pair import host_of, wait_for_end
+from tests.support.vm_pair import host_of, request_until_accepted, wait_for_end
 
 pytestmark = pytest.mark.web
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl desk"
@@ -91,7 +91,7 @@ def test_vm_is_added_to_a_policy_in_the_form_and_on_its_page(open_panel: OpenPan
     describe(page, "listed")
     expect(page.locator(".outcome")).to_contain_text("not backed up")
     page.select_option("#f-backup", label="Policy named · nightly")
-    expect(page.locator(".outcome")).to_contain_text("backed up nightly")
+    expect(page.locator(".outcome")).to_contain_text("backed up nightly but only to its own host")
     create(page, "listed")
 
     visit(page, f"machines/{node.create_vm('later')}")
@@ -115,15 +115,33 @@ def test_team_chooses_a_policy_by_its_tag_and_protects_the_vm(open_panel: OpenPa
     assert node.call("GET", "/v1/vms/app/summary")["backup_policies"] == ["tagged"]
     tiles = page.locator(".vm-protection")
     expect(tiles).to_contain_text("Not protectedIf its host fails")
+    expect(page.get_by_role("button", name="Protect…")).to_have_count(0)
     node.call_ok("POST", "/v1/vm-defaults", {"protection": "on"})
     press(tiles, "Protect…")
     submit(page)
     expect(tiles).to_contain_text("Not protected yet")
-    node.call_ok("POST", "/v1/vm-defaults", {"protection": "auto"})
     page.locator(".tabs").get_by_role("link", name="Protection").click()
     press(page, "End protection…")
     submit(page)
     expect(page.get_by_role("button", name="Protect…")).to_be_visible()
+    node.call_ok("POST", "/v1/vm-defaults", {"protection": "auto"})
+    expect(page.get_by_role("button", name="Protect…")).to_have_count(0)
+
+
+def test_backups_ask_for_the_other_fields_while_the_form_is_incomplete(open_panel: OpenPanel) -> None:
+    page = open_panel("#/machines/new?memory_mb=plenty")
+    expect(page.locator("#f-backup")).to_have_text("Fill in the other fields first")
+    page.fill("#f-memory_mb", "64M")
+    expect(page.locator("#f-backup")).not_to_contain_text("Fill in")
+
+
+def test_vm_without_a_key_shows_its_ssh_command_after_one_was_added(open_panel: OpenPanel, node: BackupNode) -> None:
+    vm = node.call_ok("POST", "/v1/vms", {"name": "keyless", "image": "tiny", "network": "public", "firewall": "open"})
+    wait_for_end(node, vm)
+    page = open_panel(f"#/machines/{vm['vm']}")
+    expect(page.locator(".ssh-line")).to_contain_text("No ssh command")
+    request_until_accepted(node, f"/v1/vms/{vm['vm']}/ssh-keys", keys=SSH_KEY, user="root")
+    expect(page.locator(".ssh-line")).to_contain_text("ssh root@192.0.2.")
 
 
 @pytest.mark.soak
@@ -165,7 +183,8 @@ def test_vm_of_one_form_survives_its_host(chromium: Browser, tmp_path_factory: p
             expect(page.locator(".outcome")).to_contain_text("protected as soon as automatic failover is on")
             first.call_ok("POST", "/v1/ha/arm", {"dead_after": "8s"})
             page.select_option("#f-backup", label="New policy: all VMs, nightly, to nas")
-            promise = "On n3, in pool ceph, on network public, protected, backed up nightly, SSH open."
+            promise = "On n3, in pool ceph, on network public, protected, backed up nightly but only to its own host, "
+            promise += "SSH open."
             expect(page.locator(".outcome")).to_have_text(promise)
             violations = check(page, "new-vm-form")
             create(page, "web")

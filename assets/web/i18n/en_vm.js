@@ -136,6 +136,7 @@ export default {
   "new-vm.backup.choose": "No policy selects this VM yet. Choose one here.",
   "new-vm.backup.no-policy": "No policy selects this VM.",
   "new-vm.backup.ask": "No policy selects this VM. An administrator of the cluster can add it to one.",
+  "new-vm.backup.incomplete": "Fill in the other fields first",
   "new-vm.backup.failed": "The VM was created, but no backup policy selects it: {why}",
   "often.hourly": "hourly",
   "often.nightly": "nightly",

@@ -136,6 +136,7 @@ export default {
   "new-vm.backup.choose": "Bu sanal makineyi henüz hiçbir politika kapsamıyor. Buradan seçebilirsiniz.",
   "new-vm.backup.no-policy": "Bu sanal makineyi hiçbir politika kapsamıyor.",
   "new-vm.backup.ask": "Bu sanal makineyi hiçbir politika kapsamıyor. Bir küme yöneticisi onu bir politikaya ekleyebilir.",
+  "new-vm.backup.incomplete": "Önce diğer alanları doldurun",
   "new-vm.backup.failed": "Sanal makine oluşturuldu, ancak hiçbir yedekleme politikasına eklenemedi: {why}",
   "often.hourly": "saatlik",
   "often.nightly": "her gece",

@@ -37,7 +37,7 @@ def without_needless_fields(command: str, result: Any) -> Any:
     if isinstance(result, dict) and "duration_warnings" in result:  # they were printed before the request
         result = {name: item for name, item in result.items() if not name.startswith("duration_warnings")}
     if command in _WITH_SUMMARY and isinstance(result, dict):  # a note has its sentence
-        left_out = ("summary", "backup_choices", "backed_up_summaries")
+        left_out = ("summary", "backup_choices", "backed_up_summaries", "own_disk_summaries")
         result = {name: item for name, item in result.items() if name not in left_out}
     if command == "access grant" and isinstance(result, dict):  # a note has them
         return {name: item for name, item in result.items() if name not in ("reach", "reaches")}

@@ -67,7 +67,8 @@ def prepare_creation(invocation: Invocation, client: Client, console: Console) -
         return None
     preview = _preview(invocation, client, name=invocation.values["name"])
     if choice and joins:
-        summary = preview["backed_up_summaries"].get(choice["schedule"], preview["summary"])
+        summaries = preview["own_disk_summaries" if choice["own_disk"] else "backed_up_summaries"]
+        summary = summaries.get(choice["schedule"], preview["summary"])
         preview["summary"] = summary | {"backup_policies": [*summary["backup_policies"], policy]}
     return _show_creation(preview, invocation, console)
 

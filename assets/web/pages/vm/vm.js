@@ -18,6 +18,7 @@ import { adoptedNote } from "./vm_dialog.js";
 import { backLink, heading, headingFingerprint } from "./vm_heading.js";
 import { backToList, listAddress, rememberVm, tabAddress } from "./vm_navigation.js";
 import { summaryTab } from "./vm_summary.js";
+import { withDefaultProtection } from "./vm_protect.js";
 
 await loadTexts("vm");
 
@@ -61,7 +62,7 @@ const TABS = {
 const MANAGED_TABS = ["graphs", "hardware", "firewall", "backups", "protection"];
 const WATCHED_LISTS = ["nodes", "leases", "networks", "forwards", "replicas", "pools", "probes", "operations"];
 // These can change without an event about the VM.
-const QUIET_TABLES = ["vm_restart", "snapshot", "protection_wish", "ha_vm", "ha_policy", "replica_set", "node_away"];
+const QUIET_TABLES = ["vm_restart", "snapshot", "protection_wish", "ha_vm", "ha_policy", "replica_set", "node_away", "vm_default"];
 
 /** The row of tabs. Its links are made once, so that they keep their place and the focus. Returns {element, mark}. */
 function tabRow(id) {
@@ -129,7 +130,7 @@ function followDetails(id, show) {
   async function load() {
     const request = (lastRequest += 1);
     if (rowsOf("vms").get(id)?.ours === false) return show(null, null);
-    const answer = await get(path({ id })).catch((problem) => problem);
+    const answer = await get(path({ id })).then(withDefaultProtection).catch((problem) => problem);
     if (request !== lastRequest) return;
     const problem = answer instanceof Error ? answer : null;
     // Without a connection the last details stay, but not those of a deleted VM.

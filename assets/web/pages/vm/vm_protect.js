@@ -1,7 +1,9 @@
 // Whether a VM restarts on another node if its host fails, and the dialogs that request and end that.
 import { isStale, statusKind, statusText } from "../../components/status.js";
 import { isUnprotected, protectionOf, protectionState, protectionText } from "../../failover_state.js";
+import { get } from "../../http.js";
 import { loadTexts, t, translateMessage } from "../../i18n.js";
+import { isAllowed, isAllowedEverywhere } from "../../permissions.js";
 import { changeButton, vmDialog } from "./vm_dialog.js";
 
 await loadTexts("vm");
@@ -28,9 +30,21 @@ const isWanted = (vm, details) => Boolean(details.protect || protectionOf(vm));
 const changeProtection = (vm, key, protect) =>
   changeButton(t(key), "vm.change", () => vmDialog(vm, "ChangeVm", key, { fixed: { protect }, formOptions: { only: [] } }));
 
-/** Nothing if protection was requested already, or is not possible. */
+const mayProtectAll = () => isAllowedEverywhere("vm.change");
+
+/** The details of a VM with `isProtectedByDefault`, for a team: it may protect a VM only where that is the default. */
+export async function withDefaultProtection(details) {
+  if (mayProtectAll() || !isAllowed("vm.change", details.project)) return details;
+  const query = new URLSearchParams({ project: details.project, plan: details.plan ?? "" });
+  const defaults = await get(`/v1/vm-defaults?${query}`).catch(() => null);
+  return { ...details, isProtectedByDefault: Boolean(defaults?.protect) };
+}
+
+const mayProtect = (details) => mayProtectAll() || details.isProtectedByDefault;
+
+/** Nothing if protection was requested already, is not possible, or would be refused to this user. */
 export const protectButton = (vm, details) =>
-  details && !vm.adopted && !isWanted(vm, details) && changeProtection(vm, "vm-protect", true);
+  details && !vm.adopted && !isWanted(vm, details) && mayProtect(details) && changeProtection(vm, "vm-protect", true);
 
 /** Nothing unless protection was requested. */
 export const unprotectButton = (vm, details) => details && isWanted(vm, details) && changeProtection(vm, "vm-unprotect", false);

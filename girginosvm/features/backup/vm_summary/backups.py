@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, get_args
 
 import msgspec
 
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.policy.records import Policy, all_policies
 from girginosvm.features.backup.policy.selection import selected
 from girginosvm.features.shared.vm_summary import BackupSchedule
@@ -31,11 +32,12 @@ class BackupSubject(NamedTuple):
 
 class BackupChoice(msgspec.Struct, frozen=True):
     """A policy that does not select the new VM yet. It does if the VM gets ``tag``. If that is empty, add the VM to the
-    policy after its creation."""
+    policy after its creation. ``own_disk``: the policy keeps its backups on the host of the VM."""
 
     policy: str
     schedule: BackupSchedule
     tag: str
+    own_disk: bool
 
 
 def selecting_policies(db: Database, subject: BackupSubject) -> list[Policy]:
@@ -50,8 +52,16 @@ def backup_choices(db: Database, subject: BackupSubject) -> list[BackupChoice]:
         if policy.settings.enabled and not _selects(db, policy, subject):
             tags = policy.settings.selection.tags
             helpful = (tag for tag in tags if _selects(db, policy, subject._replace(tags=(*subject.tags, tag))))
-            choices.append(BackupChoice(policy.name, schedule_of([policy]), next(helpful, "")))
+            own_disk = stay_on_host(db, [policy])
+            choices.append(BackupChoice(policy.name, schedule_of([policy]), next(helpful, ""), own_disk))
     return choices
+
+
+def stay_on_host(db: Database, policies: Sequence[Policy]) -> bool:
+    """Return whether these policies make backups, and neither write nor copy any beyond the disk of the VM's node."""
+    copies = [copy.destination for policy in policies if (copy := policy.settings.copy)]
+    destinations = [*(policy.destination for policy in policies), *copies]
+    return bool(destinations) and all(get_destination(db, each).is_on_own_disk for each in destinations)
 
 
 def schedule_of(policies: Sequence[Policy]) -> BackupSchedule:

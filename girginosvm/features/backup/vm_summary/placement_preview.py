@@ -35,7 +35,7 @@ class PlacementPreview(msgspec.Struct, frozen=True, kw_only=True):
     error code that creating the VM would return. ``fit``: number of suitable nodes, of ``nodes`` in total. ``reasons``:
     the result for each node. ``summary``: what the VM would get. ``backup_choices``: how it could be backed up.
     ``backed_up_summaries``: if no policy selects the VM, its summary in a nightly policy and in each of those choices,
-    by schedule."""
+    by schedule. ``own_disk_summaries``: the same for policies that keep their backups on the host of the VM."""
 
     node: str
     code: str
@@ -45,6 +45,7 @@ class PlacementPreview(msgspec.Struct, frozen=True, kw_only=True):
     summary: VmSummary
     backup_choices: list[BackupChoice]
     backed_up_summaries: dict[str, VmSummary]
+    own_disk_summaries: dict[str, VmSummary]
 
 
 @action(
@@ -136,13 +137,14 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         )
         choices = backup_choices(reader, subject)
         schedules: list[BackupSchedule] = ["nightly", *(choice.schedule for choice in choices)]
+        if summary.backup_policies:
+            schedules = []
         return PlacementPreview(
             node=node,
             summary=summary,
             backup_choices=choices,
-            backed_up_summaries={
-                each: sentence.with_schedule(summary, each) for each in schedules if not summary.backup_policies
-            },
+            backed_up_summaries={each: sentence.with_schedule(summary, each) for each in schedules},
+            own_disk_summaries={each: sentence.with_schedule(summary, each, own_disk=True) for each in schedules},
             code="" if result.node else main_reason(candidates) if candidates else "no-node",
             fit=fit,
             nodes=len(candidates),

@@ -10,7 +10,7 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.policy.records import Policy
-from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies
+from girginosvm.features.backup.vm_summary.backups import BackupSubject, schedule_of, selecting_policies, stay_on_host
 from girginosvm.features.network.firewall.effective_rules import EffectiveRules
 from girginosvm.features.network.firewall.rules import PRESETS, FirewallPolicy
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
@@ -70,7 +70,7 @@ def summarize(
         *([phrase("in pool {pools}", pools=" + ".join(pools))] if pools else []),
         phrase("on network {networks}", networks=" + ".join(networks)) if networks else phrase("on no managed network"),
         _protection(db) if is_protected else _PROTECTION_FOLLOWS if protect else phrase("not protected"),
-        _backups(policies),
+        _only_on_host(_backups(policies)) if stay_on_host(db, policies) else _backups(policies),
         _FIREWALLS[preset] if accepts else phrase("accepts no incoming connection"),
     ]
     sentence = _sentence(parts)
@@ -88,12 +88,20 @@ def summarize(
     )
 
 
-def with_schedule(summary: VmSummary, schedule: BackupSchedule) -> VmSummary:
-    """Return a summary as it will be once a policy with this schedule selects the VM."""
+def with_schedule(summary: VmSummary, schedule: BackupSchedule, *, own_disk: bool = False) -> VmSummary:
+    """Return a summary as it will be once a policy with this schedule selects the VM.
+
+    ``own_disk``: that policy keeps its backups on the VM's host.
+    """
     facts = cast(list[Message], summary.said.values["facts"])
     before = _BACKUPS[summary.backup_schedule]
-    sentence = _sentence([_BACKUPS[schedule] if fact == before else fact for fact in facts])
+    after = _only_on_host(_BACKUPS[schedule]) if own_disk else _BACKUPS[schedule]
+    sentence = _sentence([after if fact == before else fact for fact in facts])
     return msgspec.structs.replace(summary, backup_schedule=schedule, says=sentence.text, said=sentence)
+
+
+def _only_on_host(backups: Message) -> Message:
+    return phrase("{backups} but only to its own host", backups=backups)
 
 
 def _sentence(facts: list[Message]) -> Message:

@@ -11,20 +11,21 @@ import { addToPolicy, createNightlyPolicy } from "../../backup/policy_choice.js"
 const mayChangePolicies = () => isAllowedEverywhere("backuppolicy.change");
 
 /** An option is {text, note}, with the `schedule` that it gives, and a `tag` for the VM or `apply(vmId)` for afterwards. */
-function policyOption({ policy, schedule, tag }) {
+function policyOption({ policy, schedule, tag, own_disk: isOnOwnDisk }) {
   const text = t("new-vm.backup.policy", { policy, schedule: t(`often.${schedule}`) });
   if (tag) return { text, schedule, tag, note: t("new-vm.backup.by-tag", { tag }) };
-  return mayChangePolicies() && { text, schedule, note: t("new-vm.backup.by-name"), apply: (vmId) => addToPolicy(policy, vmId) };
+  return mayChangePolicies() && { text, schedule, isOnOwnDisk, note: t("new-vm.backup.by-name"), apply: (vmId) => addToPolicy(policy, vmId) };
 }
 
-const newPolicyOption = (destination) => ({
+const newPolicyOption = ({ name: destination, own_disk: isOnOwnDisk }) => ({
   text: t("new-vm.backup.new", { destination }),
   schedule: "nightly",
+  isOnOwnDisk,
   note: t("new-vm.backup.new.say"),
   apply: () => createNightlyPolicy(destination),
 });
 
-/** `destinations`: their names, or null if they are not known. */
+/** `destinations`: their rows, or null if they are not known. */
 function noBackupNote(destinations, hasOthers) {
   if (hasOthers) return t("new-vm.backup.choose");
   if (!seesCluster() || destinations?.length !== 0) return t(mayChangePolicies() ? "new-vm.backup.no-policy" : "new-vm.backup.ask");
@@ -64,7 +65,7 @@ export function backupChoice(onChange) {
 
   function show(answer) {
     preview = answer ?? preview;
-    if (!preview) options = [{ text: t("state.unknown") }];
+    if (!preview) options = [{ text: t("new-vm.backup.incomplete") }];
     // With the tag of the chosen policy, the preview no longer lists that policy as a choice.
     else if (!(chosen?.tag && preview.summary.backup_policies.length)) options = optionsOf(preview, destinations);
     chosen = options.slice(1).find(({ text }) => text === chosen?.text) ?? null;
@@ -72,7 +73,7 @@ export function backupChoice(onChange) {
   }
 
   function showDestinations({ items }) {
-    destinations = items.map(({ name }) => name);
+    destinations = items;
     if (preview) show(preview);
   }
 

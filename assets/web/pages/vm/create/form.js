@@ -56,7 +56,8 @@ function joinSizeFields(form) {
 function outcome(backup, memoryMb) {
   const preview = lastPreview();
   if (!preview) return "";
-  const summary = (backup?.apply && preview.backed_up_summaries[backup.schedule]) || preview.summary;
+  const summaries = backup?.isOnOwnDisk ? preview.own_disk_summaries : preview.backed_up_summaries;
+  const summary = (backup?.apply && summaries[backup.schedule]) || preview.summary;
   return [preview.node && h("div", { class: "outcome" }, summaryLine(summary, { hasPresetField: true })), h("span", {}, placementText(preview, memoryMb))];
 }
 

@@ -174,7 +174,10 @@ def test_billing_system_cannot_change_the_defaults_of_a_project(cluster: Cluster
             {"firewall": "ssh-only", "protect": True},
             "protected as soon as it has a standby node, not backed up, SSH open.",
         ),
-        ({"firewall": "open", "plan": "small"}, "not protected, backed up nightly, all ports open."),
+        (
+            {"firewall": "open", "plan": "small"},
+            "not protected, backed up nightly but only to its own host, all ports open.",
+        ),
     ],
 )
 def test_preview_says_what_the_vm_and_its_restored_copy_get(cluster: Cluster, fields: Any, ending: str) -> None:
@@ -265,7 +268,7 @@ def test_vm_that_is_added_to_an_old_policy_changes_nothing_else_of_its_selection
     with contextlib.closing(cluster.engine):
         cluster.send(SetBackupPolicy(name="old", destination="nas", tags=("Keep",), cron="0 9 * * 0"))
         cluster.engine.raise_level(5)
-        foreseen = cluster.send(PreviewPlacement(image="tiny")).backed_up_summaries["weekly"]
+        foreseen = cluster.send(PreviewPlacement(image="tiny")).own_disk_summaries["weekly"]
         vms = sorted(cluster.send(CreateVm(name=name, image="tiny"))["vm"] for name in ("a", "b"))
         for vm in vms:
             cluster.send(SetBackupPolicy(name="old", add_vms=(vm,)))

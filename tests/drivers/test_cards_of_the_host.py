@@ -27,7 +27,7 @@ def test_replication_card_is_not_offered_while_its_switch_restarts(lab, host, tm
         lab.outside.ip(f"link set {host.port}b down")
         wait_until(lambda: not host.devices()["eth1"][1], 30, "NetworkManager to take the address away")
         wait_until(lambda: "inet" not in host.node.ip("address show eth1"), 30, "the end of all addresses")
-        assert "network driver ixgbe;" in reason(passthrough.SysfsPassthrough(), detaches=False)
+        assert "host's driver ixgbe;" in reason(passthrough.SysfsPassthrough(), detaches=False)
         assert reason(running, detaches=True) == "the host uses its interface eth1"
     finally:
         lab.outside.ip(f"link set {host.port}b up")

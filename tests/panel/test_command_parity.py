@@ -32,7 +32,6 @@ SAME_RESULT = {
     "quota list": "GET /v1/quota",
     "ha explain": "GET /v1/ha/vms",
     "ha flaps": "GET /v1/ha/vms",
-    "fw preset": "POST /v1/vms/{vm}/firewall",
     "ha drill": "GET /v1/ha/vms",
     "vpc rm": "DELETE /v1/networks/{network}",
     "vm address list": "GET /v1/vms/{vm}",

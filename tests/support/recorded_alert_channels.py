@@ -39,8 +39,9 @@ def record_alert_channels(log: LogRecorder) -> None:
     if log.engine.reader.level >= 4:
         settings = ChannelSettings(kind="webhook", origin="https://api.telegram.org", format="telegram")
         log.run(SetBackupReport(channel=channel, at="off"))
-        zone = "Europe/Berlin CET-1CEST,M3.5.0,M10.5.0/3" if log.engine.reader.level >= 5 else ""
-        log.run(SetBackupReport(channel=channel, schedule_zone=zone))
+        log.run(SetBackupReport(channel=channel))
+        if log.engine.reader.level >= 5:
+            log.run(SetBackupReport(channel=channel, schedule_zone="Europe/Berlin CET-1CEST,M3.5.0,M10.5.0/3"))
         due_ms = log.engine.reader.value("SELECT next_ms FROM backup_report")
         log.run(QueueBackupReport(channel=channel, due_ms=due_ms, until_ms=due_ms, title="title", content="{}"))
     log.run(RemoveAlertChannel(channel=log.run(StoreAlertChannel(name="gone", settings=settings))["channel"]))

@@ -25,6 +25,8 @@ def record_backup_policies(log: LogRecorder) -> None:
     cluster.wait(MINUTE_MS)
     cluster.send_steps()
     record_restore_tests(cluster)
+    if log.engine.reader.level >= 5:
+        cluster.set(add_vms=(vm,))
     cluster.set(enabled=False)
     log.expect_refusal("backup-policy-paused", RunBackupPolicy(policy="nightly"))
     log.run(RemoveBackupPolicy(policy="nightly"))

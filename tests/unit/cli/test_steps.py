@@ -10,7 +10,7 @@ from girginosvm.cli.running.steps import STEPS, find_step
 from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[3]
-ARGUMENTS = {"prepare": 3, "run": 3, "complete": 4, "show": 4, "add_notes": 4}
+ARGUMENTS = {"prepare": 3, "run": 3, "follow_up": 4, "complete": 4, "show": 4, "add_notes": 4}
 
 
 def test_each_step_is_a_function_of_an_existing_command() -> None:

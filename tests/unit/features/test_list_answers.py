@@ -29,6 +29,7 @@ INSERT INTO vm (id, created_index, name, project, node, generation, power, stop_
 VALUES ('v', 2, 'web', 'shop', 'n', 1, 'on', '', 0, 0, 0, '', 0, 2, 2 << 30, 'bios', '', '', '[]',
   '', '', '', '', 0);
 INSERT INTO schedule VALUES ('s', 3, 'v', 'drill boot', '0 4 * * *', 3, 2000, 1000, 'done', '', 'ops');
+INSERT INTO schedule_zone VALUES ('s', 'v', 'Europe/Istanbul <+03>-3');
 INSERT INTO user VALUES ('u', 4, 'ops@example.org', 'admin', 'hash', 1, 0, 1000);
 INSERT INTO second_factor (user, id, sealed_secret, confirmed) VALUES ('u', 'f', 'sealed', 1);
 INSERT INTO external_user VALUES ('u', 'sso', 'subject', 'ops');
@@ -53,6 +54,7 @@ LISTS = {
             "action": "drill",
             "depth": "boot",
             "cron": "0 4 * * *",
+            "schedule_zone": "Europe/Istanbul",
             "keep": 3,
             "next_at": TWO,
             "last_at": ONE,

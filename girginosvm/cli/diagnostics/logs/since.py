@@ -59,7 +59,7 @@ def _duration_s(words: str) -> float | None:
     words = re.sub(r"(?i)^-? ?(?:last )?| ?ago$", "", words)  # keeps the case: 1M is not 1m
     words = re.sub(r"(?i)^(?:an? |one )?(?=[a-z]+$)", "1 ", words)
     try:
-        return None if words.isdecimal() else read_duration(words, "hours").seconds
+        return None if words.isdecimal() else read_duration(words, "days").seconds
     except UnclearDuration:
         raise
     except ValueError:

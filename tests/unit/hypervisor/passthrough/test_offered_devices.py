@@ -78,7 +78,7 @@ def test_card_is_free_only_without_a_driver_of_the_host(tmp_path, pci_class):
 def test_idle_port_is_detached_on_request_until_the_other_one_of_its_group_joins_a_bond(tmp_path):
     add(tmp_path, FIRST, "0200", group=0, driver="igb", child="net/eth0")
     other = add(tmp_path, SECOND, "0200", group=0, driver="igb", child="net/eth1")
-    assert "network driver igb;" in reasons(tmp_path)[FIRST]
+    assert "host's driver igb;" in reasons(tmp_path)[FIRST]
     assert reasons(tmp_path, detaches=True)[FIRST] == ""
     link(other / "upper_bond0", tmp_path / "devices/virtual/net/bond0")
     assert reasons(tmp_path, detaches=True)[FIRST] == f"it shares its IOMMU group with {SECOND}, which the host uses"

@@ -134,7 +134,7 @@ def create_vm_with_everything(engine: Engine) -> str:
     settle()
     engine.run(SetUserData(vm=vm, user_data="last"))
     engine.run(ChangeDisk(vm=vm, number=1, backup=False))
-    engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2))
+    engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2, schedule_zone="Europe/Istanbul <+03>-3"))
     engine.run(SetNodeTags(node=NODE, tags=("ist",)))
     engine.run(SetOrder(vm=vm, extra_traffic_gb=5, location="ist"))
     engine.run(SetReverseName(vm=vm, name="web.example.com"))

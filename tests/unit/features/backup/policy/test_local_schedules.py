@@ -16,7 +16,7 @@ from girginosvm.features.backup.vm_summary.sentence import _backups
 from girginosvm.features.monitoring.alert_channel.backup_reports import _next_ms
 from girginosvm.features.shared.timestamps import parse_time_ms
 from girginosvm.features.shared.zone_data import look_up
-from girginosvm.features.vm.schedule.commands import AddSchedule, RunSchedule
+from girginosvm.features.vm.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
 from girginosvm.features.vm.schedule.cron import parse_cron
 from girginosvm.features.vm.schedule.queries import ListAllSchedules, ListSchedules
 from girginosvm.features.vm.schedule.service import exported_schedules
@@ -94,6 +94,16 @@ def test_schedule_keeps_its_zone_after_a_run_and_in_a_backup(cluster: PolicyClus
     assert row.last_at == added["next_at"]
     assert (row.schedule_zone, in_all.schedule_zone, clock(row.next_at, "Asia/Tokyo")) == (*["Asia/Tokyo"] * 2, "07:00")
     assert [each.zone for each in exported_schedules(engine.reader, vm)] == [TOKYO]
+
+
+def test_zone_goes_with_its_schedule_and_with_its_vm(cluster: PolicyCluster):
+    vm, engine = cluster.create_vm("web"), cluster.engine
+    add = AddSchedule(vm=vm, what="reboot", cron="0 3 * * *", schedule_zone=look_up("Europe/Istanbul"))
+    first, second = (engine.run(add)["schedule"] for _ in range(2))
+    engine.run(RemoveSchedule(schedule=first))
+    assert cluster.column("SELECT schedule FROM schedule_zone") == [second]
+    cluster.delete_vm(vm)
+    assert cluster.column("SELECT schedule FROM schedule_zone") == []
 
 
 def test_schedule_from_before_the_upgrade_stays_in_utc():

@@ -44,7 +44,7 @@ def test_file_is_taken_completely_or_not_at_all(engine):
     [
         ({"cidr": "203.0.113.7/32", "gateway": "203.0.113.1"}, "do not need a gateway"),
         ({"cidr": "203.0.113.8/29", "gateway": "203.0.113.1", "kind": "routed"}, "guests would have no route"),
-        ({"cidr": "203.0.113.8/29", "kind": "routed", "vlan": 7}, "has none"),
+        ({"cidr": "203.0.113.8/29", "kind": "routed", "vlan": 7}, "only a network of the kind bridge can have a VLAN"),
         ({"cidr": "2001:db8::/64"}, "use --cidr6"),
         ({"cidr6": "2001:db8::/64", "gateway6": "2001:db8:1::1"}, "not link-local"),
         ({"cidr6": "2001:db8::/80", "slaac": True}, "need a /64"),

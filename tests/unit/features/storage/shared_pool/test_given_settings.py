@@ -109,7 +109,7 @@ def test_key_is_taken_from_a_line_or_a_keyring(user, text):
 @pytest.mark.parametrize(
     ("user", "text", "cause"),
     [
-        ("", KEY, "name the user"),
+        ("", KEY, "enter the name of the Ceph user"),
         ("", KEYRING, "name one of them: client.admin, client.gvm"),
         ("", "", "complete Ceph key"),
         ("", "gvm.keyring", "complete Ceph key"),

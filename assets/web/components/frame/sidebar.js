@@ -79,7 +79,7 @@ export function updateSidebar(element) {
   }
   for (const end of element.querySelectorAll('[data-place="overview"] .end'))
     end.classList.toggle("fault", needs.some((item) => item.kind === "fault"));
-  for (const end of element.querySelectorAll('[data-place="nodes"] .end')) end.classList.add("fault");
+  for (const end of element.querySelectorAll('[data-place="nodes"] .end')) end.classList.toggle("fault", counts.nodes > 0);
   showCustomers(element);
   const alerts = alertSummary();
   for (const end of element.querySelectorAll('[data-place="alerts"] .end')) {

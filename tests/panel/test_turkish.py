@@ -39,7 +39,7 @@ def test_operation_steps_are_turkish(open_page: Any, daemon: Any) -> None:
     for number, item in enumerate(messages):
         start_operation(daemon, number, item.text, item)
     page = open_page("#/operations", locale="tr-TR")
-    page.set_viewport_size({"width": 1440, "height": 3000})  # a list draws only the rows that can be seen
+    page.set_viewport_size({"width": 1440, "height": 80 * len(messages)})  # a list draws only visible rows
     expect(page.locator("tr[data-id]")).to_have_count(len(messages))
     page.locator(".drawer summary").click()
     text = page.inner_text("body")

@@ -5,7 +5,7 @@ import { get } from "../../http.js";
 import { number, t, timeOfDay } from "../../i18n.js";
 import { currentPlace, to } from "../../router.js";
 import { stream } from "../../store.js";
-import { pauseAfter } from "./polling.js";
+import { isLengthened, pauseAfter } from "./polling.js";
 import { causesText, countTexts, isUrgent } from "./texts.js";
 
 // What has been no incident for a minute, such as a node in maintenance, is asked about less often.
@@ -24,7 +24,8 @@ export function updateNotice(container, sidebar, signs) {
     drawBanner(container, watch.incident);
     drawEntries(sidebar, watch);
   };
-  if (watch.signs !== signs) Object.assign(watch, { signs, changedAt: Date.now(), askedAt: 0 });
+  // The signs change often in a large incident, so a slow node keeps its pause.
+  if (watch.signs !== signs) Object.assign(watch, { signs, changedAt: Date.now(), askedAt: isLengthened(watch.pauseMs) ? watch.askedAt : 0 });
   const isActive = watch.incident?.state === "active";
   const pauseMs = isActive || Date.now() - watch.changedAt < SETTLED_MS ? watch.pauseMs : Math.max(watch.pauseMs, SLOW_POLL_MS);
   if ((signs || isActive) && stream.live && !watch.isAsking && Date.now() - watch.askedAt >= pauseMs) ask(watch).then(draw);

@@ -164,7 +164,7 @@ def test_cluster_and_guest_return_on_new_hosts_from_s3_and_the_recovery_key(tiny
             archive = re.findall(r"^center-\S+", operator.follow("2."), re.MULTILINE)[0]
             operator.follow("3.", ARCHIVE=archive)
             for name in ("h2", "h4"):
-                (command,) = re.findall(r"girginosvm cluster join .*", operator.follow("4.", 0))
+                (command,) = re.findall(r"girginosvm membership join .*", operator.follow("4.", 0))
                 Operator(new.nodes[name], server).run(f"{command} --confirm")
             new.wait_for_voters(3)
             operator.follow("4.", 1, NODE="h3")

@@ -32,7 +32,7 @@ class Manual:
         block = self.blocks.pop(0)
         assert block.startswith(f"# {site} site"), block
         block = re.sub(r"create (\S+) --kind s3 .*\n.*\.secret", r"create \1 --kind local --path /root/\1", block)
-        block = re.sub(r"(?m)^(girginosvm vm (delete|backup restore-all) .*)$", r"\1 --yes", block)
+        block = re.sub(r"(?m)^(girginosvm vm (delete|backup restore --all) .*)$", r"\1 --yes", block)
         block = block.replace("--all --center", "--all --center --cron @yearly --restore-test off")
         program = shlex.join([sys.executable, "-m", "girginosvm"])
         script = f'girginosvm() {{ {program} "$@" --root {node.root}; }}\n' + block.replace("/root/", f"{self.folder}/")

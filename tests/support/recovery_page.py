@@ -13,7 +13,9 @@ from tests.support.node_processes import REPO
 _PAGE = REPO / "docs/backups/disaster-recovery.md"
 _PROGRAM = f'#!/bin/sh\nPYTHONPATH={REPO} PYTHONDONTWRITEBYTECODE=1 exec {sys.executable} -m girginosvm "$@"\n'
 # On a terminal these ask. A script answers with --yes.
-_ASKING = re.compile(r"^(girginosvm(-center restore| membership delete| vm backup restore-all))", re.MULTILINE)
+_ASKING = re.compile(
+    r"^(girginosvm(-center cluster backup restore| cluster remove| vm backup restore --all))", re.MULTILINE
+)
 
 
 class PageReader:

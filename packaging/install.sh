@@ -1,5 +1,5 @@
 #!/bin/bash
-# Installs girginosvm on AlmaLinux 10, repairs an interrupted installation, or upgrades it. VMs keep running.
+# Installs girginosvm on AlmaLinux 10 or Debian 13, repairs an interrupted installation, or upgrades it. VMs keep running.
 #
 # main() at the end shows the order: first all checks, and nothing is changed if one fails; then the steps. Each step
 # looks whether it is already done, so the same command continues after an interruption.
@@ -39,6 +39,7 @@ readonly DATA=/var/lib/girginosvm
 readonly KEPT=$DATA/installer                  # the installed bundle; further nodes are installed from it
 readonly PREVIOUS=$DATA/installer.previous     # the bundle of the release before, to which the host can go back
 readonly TRIAL=$DATA/installer.trial           # a package that is unpacked to be tried
+readonly SOURCE=$DATA/installer.apt            # apt's source and lists for the packages in a bundle
 readonly UPDATE=$DATA/update                   # the files of update.sh
 NEW=$DATA/installer.new                        # the bundle that is being installed; update.sh can choose another
 readonly VERIFIED=$DATA/installer.verified     # the bundle of --bundle
@@ -58,12 +59,213 @@ warn() { say "warning: $*"; }
 # Failures end with one line that has the reason: the panel of a center shows it.
 fail() { say "$(echo "$*" | paste -sd ' ')"; exit 1; }
 problem() { problems+=("$*"); }
-installed() { rpm -q girginosvm >/dev/null 2>&1; }
-# These take the directory of a bundle.
-package_of() { echo "$1"/packages/girginosvm-[0-9]*.rpm; }
-release_of() { rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE}' "$(package_of "$1")" 2>/dev/null; }
+has() { command -v "$1" >/dev/null; }
+# shellcheck disable=SC1091
+os_release() (. /etc/os-release && echo "${!1:-}")
+installed() { [ -n "$(installed_releases)" ]; }
 same_bundle() { cmp -s "$1/SHA256SUMS" "$2/SHA256SUMS"; }
-is_newer() { [ "$(rpm --eval "%{lua:print(rpm.vercmp('$1', '$2'))}")" = 1 ]; }
+
+# --- packages: both platforms have the same functions, and the rest of both scripts knows no package manager ---------
+#
+#   package_of, release_of, built_at BUNDLE   the package's file, its VERSION-RELEASE, and when it was made
+#   is_newer A B                              compares versions or releases
+#   installed_releases, installed_at          nothing if girginosvm is not installed
+#   last_package_change                       a text that differs after each change of any package
+#   package_obstacle                          why no package can be installed until the operator acts, if that is so
+#   settle_package RELEASE                    succeeds if only this release is installed, and is undamaged
+#   has_requirements BUNDLE                   whether it has the packages that ours requires
+#   add_package BUNDLE                        installs or repairs it with what it requires, and restarts the services
+#   unpack_package BUNDLE DIRECTORY           runs none of its scripts
+#   test_package, replace_package BUNDLE      for an update: only our package, and no service is restarted
+#   package_files, remove_unfinished FILE     the installed files; deletes what an interruption has left beside one
+
+# shellcheck disable=SC2034 # update.sh uses UNPACKER
+use_rpm() {
+    readonly SYSTEM='AlmaLinux 10' KIND=RPM INSTALLER=dnf UNPACKER=rpm SSH_PACKAGE=openssh IP_PACKAGE=iproute
+    readonly PACKAGE_LOCK='rpm[.]lock$' LOCKED='transaction lock' LOG_LINES=5
+
+    package_of() { echo "$1"/packages/girginosvm-[0-9]*.rpm; }
+    release_of() { rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE}' "$(package_of "$1")" 2>/dev/null; }
+    built_at() { rpm -qp --nosignature --qf '%{BUILDTIME}' "$(package_of "$1")"; }
+    is_newer() { [ "$(rpm --eval "%{lua:print(rpm.vercmp('$1', '$2'))}")" = 1 ]; }
+    installed_releases() { ! rpm -q girginosvm >/dev/null 2>&1 || rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm; }
+    installed_at() { rpm -q --qf '%{INSTALLTIME}' girginosvm; }
+    last_package_change() { rpm -qa --qf '%{INSTALLTID}\n' | sort -n | tail -n 1; }
+    package_obstacle() { :; }
+    has_requirements() { [ -d "$1/packages/repodata" ]; }
+    package_files() { rpm -ql girginosvm; }
+    remove_unfinished() { rm -f "$1;"????????; }
+
+    settle_package() {
+        local old
+        rpm -q "girginosvm-$1" >/dev/null || return 1
+        # An interrupted upgrade leaves the old package beside the new one.
+        for old in $(installed_releases | grep -vxF "$1"); do
+            rpm -e "girginosvm-$old" >>$LOG 2>&1 || fail "rpm could not remove girginosvm-$old: $(tail -n 5 $LOG)"
+        done
+        [ "$(rpm -V girginosvm | grep -cv ' c /')" = 0 ] # changed settings (c) are no damage
+    }
+
+    add_package() {
+        local action=install options=(-y --setopt=localpkg_gpgcheck=0)
+        ! rpm -q "girginosvm-$(release_of "$1")" >/dev/null || action=reinstall
+        ! has_requirements "$1" || options+=("--disablerepo=*" "--repofrompath=girginosvm-bundle,file://$1/packages"
+            --refresh --setopt=girginosvm-bundle.gpgcheck=0)
+        to_its_end dnf "${options[@]}" $action "$(package_of "$1")"
+    }
+
+    unpack_package() {
+        rpm --install --root "$2" --nodeps --noscripts --notriggers --noplugins --nosignature "$(package_of "$1")"
+    }
+
+    test_package() { replace_package "$1" --test; }
+
+    # --nopostun: the package would restart all services at once.
+    # _flush_io: each file is on the disk before it replaces the old one, so that a power failure leaves no empty unit.
+    replace_package() {
+        timeout -v -k 10 600 rpm --upgrade --oldpackage --replacepkgs --nosignature --nopostun \
+            --define '_flush_io 1' "${@:2}" "$(package_of "$1")"
+    }
+}
+
+# shellcheck disable=SC2034
+use_deb() {
+    readonly SYSTEM='Debian 13' KIND=deb INSTALLER=apt UNPACKER=dpkg SSH_PACKAGE=openssh-client IP_PACKAGE=iproute2
+    readonly PACKAGE_LOCK='/dpkg/lock(-frontend)?$' LOCKED='locked by' LOG_LINES=12
+    # Nothing asks a question, a changed configuration file stays, and needrestart restarts no service.
+    export DEBIAN_FRONTEND=noninteractive APT_LISTCHANGES_FRONTEND=none APT_LISTBUGS_FRONTEND=none
+    export UCF_FORCE_CONFFOLD=1 NEEDRESTART_SUSPEND=1
+    DPKG=(dpkg --force-confdef --force-confold --refuse-unsafe-io)
+    APT=(apt-get -q -y --no-install-recommends --no-remove --allow-downgrades -o DPkg::Lock::Timeout=600
+        -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold)
+    # With these, apt neither reads nor writes the host's sources, lists and caches.
+    NO_SOURCES=(-o Dir::Etc::SourceList=/dev/null -o Dir::Etc::SourceParts=/dev/null -o APT::Default-Release=
+        -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= -o APT::Sandbox::User=root)
+
+    package_of() { echo "$1"/packages/girginosvm_[0-9]*.deb; }
+    release_of() { dpkg-deb --field "$(package_of "$1")" Version 2>/dev/null; }
+    built_at() { head -c 36 "$(package_of "$1")" | tail -c 12 | tr -d ' '; } # the time of the archive's first member
+    is_newer() { dpkg --compare-versions "$1" gt "$2"; }
+    installed_releases() { ! is_present girginosvm || dpkg_field girginosvm Version; }
+    installed_at() { dpkg_field girginosvm db-fsys:Last-Modified; }
+    last_package_change() { stat -c %y /var/lib/dpkg/status; }
+    has_requirements() { [ -f "$1/packages/debian/Packages" ]; }
+    package_files() { dpkg-query --listfiles girginosvm | grep '^/'; }
+    remove_unfinished() { rm -f "$1.dpkg-new" "$1.dpkg-tmp"; }
+    unpack_package() { dpkg-deb --extract "$(package_of "$1")" "$2"; }
+
+    package_obstacle() {
+        local others
+        others=$(unfinished_packages | { grep -vx girginosvm || :; } | paste -sd ' ')
+        if [ "$(dpkg_field girginosvm db:Status-Want)" = hold ]; then
+            echo "the package girginosvm is held; release it with: apt-mark unhold girginosvm"
+        elif [ -n "$others" ] && [ ! -e $UNFINISHED ]; then # the installer repairs only what it has begun itself
+            echo "dpkg has not finished the installation of $others; complete it with: dpkg --configure -a; apt-get --fix-broken install"
+        fi
+    }
+
+    settle_package() {
+        [[ $(installed_releases) == "$1" && -z $(unfinished_packages) ]] &&
+            # Changed settings (c) are no damage, and dpkg may be set up to leave documentation out.
+            [ "$(dpkg --verify girginosvm | grep -cvE ' c /| /usr/share/(doc|man)/')" = 0 ]
+    }
+
+    add_package() {
+        local package sources=() wanted=() damaged=()
+        package=$(package_of "$1")
+        if has_requirements "$1"; then
+            rm -rf $SOURCE
+            mkdir -p $SOURCE/lists/partial
+            echo "deb [trusted=yes] file:$1/packages/debian ./" >$SOURCE/sources.list
+            sources=("${NO_SOURCES[@]}" -o "Dir::Etc::SourceList=$SOURCE/sources.list" -o "Dir::State::Lists=$SOURCE/lists")
+        fi
+        # If a repository does not answer, the installation shows whether it is needed.
+        apt-get -q "${sources[@]}" update </dev/null >>$LOG 2>&1 || :
+
+        # apt does nothing after an interruption of dpkg. What dpkg cannot complete alone is unpacked again.
+        if [ -n "$(unfinished_packages)$(ls /var/lib/dpkg/updates)" ]; then
+            to_its_end "${DPKG[@]}" --configure --pending || :
+            mapfile -t damaged < <(unfinished_packages | grep -vx girginosvm)
+        fi
+        [ -e $KEPT ] || mapfile -t wanted < <(recommended_packages "$package" "${sources[@]}")
+        set -- "${APT[@]}" "${sources[@]}" install --reinstall "$package" "${damaged[@]}"
+        if [ ${#wanted[@]} -gt 0 ] && ! "$@" --simulate "${wanted[@]}" >>$LOG 2>&1; then
+            ! "$@" --simulate >/dev/null 2>&1 || warn "apt cannot install all of these recommended packages, so it installs none: ${wanted[*]}"
+            wanted=()
+        fi
+        to_its_end "$@" "${wanted[@]}"
+    }
+
+    # dpkg would notice a missing requirement only after it has replaced the files.
+    test_package() {
+        local holder obstacle output
+        holder=$(lock_holder) obstacle=$(package_obstacle)
+        [ -z "$holder" ] || { echo "its database is $LOCKED $holder"; return 1; }
+        [ -z "$obstacle" ] || { echo "$obstacle"; return 1; }
+        output=$("${APT[@]}" -qq "${NO_SOURCES[@]}" --simulate install "$(package_of "$1")" 2>&1) ||
+            { grep -E '(Depends|Conflicts|Breaks): |^E: ' <<<"$output" || echo "$output"; return 1; }
+    }
+
+    replace_package() {
+        GIRGINOSVM_NO_RESTART=1 timeout -v -k 10 600 "${DPKG[@]}" --force-confmiss --install "$(package_of "$1")"
+    }
+}
+
+dpkg_field() { dpkg-query --show --showformat "\${$2}\n" "$1" 2>/dev/null || :; }
+is_present() { [[ $(dpkg_field "$1" db:Status-Status) =~ ^(installed|unpacked|half-|triggers-) ]]; }
+unfinished_packages() {
+    dpkg-query --show --showformat '${db:Status-Status} ${db:Status-Eflag} ${binary:Package}\n' |
+        awk '$1 ~ /^(unpacked|half-)/ || $2 != "ok" { print $3 }'
+}
+
+# recommended_packages DEB [OPTIONS OF APT]: prints those that the deb recommends, the host lacks, and apt can find.
+# apt itself would add all that these and the required packages recommend, too.
+recommended_packages() {
+    local name names=()
+    for name in $(dpkg-deb --field "$1" Recommends | tr , '\n' | awk '{ print $1 }'); do
+        is_present "$name" || names+=("$name")
+    done
+    [ ${#names[@]} = 0 ] || apt-cache "${@:2}" policy "${names[@]}" |
+        awk '/^[^ ]/ { sub(/:$/, ""); name = $0 } $1 == "Candidate:" && $2 != "(none)" { print name }'
+}
+
+# In a session of its own, a package manager also ends its work if this script is killed or the connection is lost.
+to_its_end() { setsid --wait "$@" </dev/null >>$LOG 2>&1; }
+
+# Prints the program that is changing packages, if one is.
+lock_holder() {
+    lslocks --notruncate --noheadings --output COMMAND,PID,PATH |
+        awk -v lock="$PACKAGE_LOCK" '$3 ~ lock && !found++ { print $1 " (process " $2 ")" }'
+}
+
+if [ "$(os_release ID)" = debian ]; then use_deb; else use_rpm; fi
+
+# Prints why girginosvm is not for this system, if it is not.
+system_fault() {
+    local version sign=''
+    version=$(os_release VERSION_ID)
+    case "$(uname -m) ${version%%.*} $(os_release PLATFORM_ID) $(os_release ID) $(os_release ID_LIKE) " in
+    'x86_64 '*' platform:el10 '* | 'x86_64 10 '*' rhel '*) return ;;
+    'x86_64 13  debian '*) ;;
+    *)
+        echo "this host has $(os_release PRETTY_NAME) on $(uname -m); AlmaLinux 10 or Debian 13 on x86_64 is required"
+        return
+        ;;
+    esac
+    [[ $(uname -r) != *-pve ]] || sign="the kernel $(uname -r)"
+    [ ! -e /etc/pve ] || sign='the directory /etc/pve'
+    ! is_present proxmox-ve || sign='the package proxmox-ve'
+    ! is_present pve-manager || sign='the package pve-manager'
+    [ -z "$sign" ] || echo "this host is part of Proxmox VE (it has $sign), which has its own QEMU and manages the" \
+        "same VMs, disks and networks; install girginosvm on a new Debian 13, and import the VMs there"
+}
+
+# Prints that a verified bundle is for the other platform, if it is.
+bundle_fault() {
+    [ -f "$(package_of "$1")" ] || echo "the bundle has no package for $SYSTEM; use a bundle that contains the $KIND"
+}
+
+# --- arguments -------------------------------------------------------------------------------------------------------
 
 read_arguments() {
     local name value
@@ -155,32 +357,31 @@ check_arguments() {
 }
 
 check_host() {
-    local directory free port user
-    # shellcheck disable=SC1091
-    (. /etc/os-release && [ "$(uname -m)" = x86_64 ] && {
-        [ "${PLATFORM_ID:-}" = platform:el10 ] ||
-            [[ " ${ID:-} ${ID_LIKE:-} " == *" rhel "* && ${VERSION_ID%%.*} == 10 ]]
-    }) || problem "this host has $(. /etc/os-release && echo "$PRETTY_NAME") on $(uname -m); AlmaLinux 10 on x86_64 is required"
+    local directory free port user fault
+    fault=$(system_fault)
+    [ -z "$fault" ] || problem "$fault"
+    has ip && has ss || problem "the programs ip and ss are missing; install them with: $INSTALLER install $IP_PACKAGE"
     [ -d /run/systemd/system ] || problem "systemd does not run; girginosvm cannot be installed in a container"
     for directory in /usr "$([ -d $DATA ] && echo $DATA || echo /var/lib)"; do
         free=$(($(df --output=avail -m "$directory" | tail -n 1)))
         [ "$free" -ge 3000 ] || problem "$directory has $free MB of free space; 3000 MB are required"
     done
-    if ! systemctl is-active --quiet girginosvm-raft && ! systemctl is-active --quiet girginosvm; then
+    if has ss && ! systemctl is-active --quiet girginosvm-raft && ! systemctl is-active --quiet girginosvm; then
         for port in 1995 1996 1997; do
             user=$(ss -Hltnp "sport = :$port" | sed 's/.*users:((\([^)]*\)).*/\1/;q')
             [ -z "$user" ] || problem "TCP port $port is used by another program: $user"
         done
     fi
-    user=$(lslocks --notruncate --noheadings --output COMMAND,PID,PATH | awk '$3 ~ /rpm\.lock$/ { print $1 " (process " $2 ")"; exit }')
-    [ -z "$user" ] || problem "$user is changing packages; wait until it has ended"
+    user=$(lock_holder)
+    if [ -n "$user" ]; then fault="$user is changing packages; wait until it has ended"; else fault=$(package_obstacle); fi
+    [ -z "$fault" ] || problem "$fault"
     [ ! -e $UPDATE/request ] || grep -qsx action=verify $UPDATE/request ||
         problem "an update of this host has not ended; it continues with: systemctl start girginosvm-update"
     [ "$(timedatectl show --property=NTPSynchronized --value 2>/dev/null)" = yes ] ||
         warn "the clock is not synchronized; it shows $(date). Use chrony, with a time server that all nodes reach"
     [ -n "$address" ] || [[ $(hostname -I) =~ [0-9] ]] ||
         problem "the host has no IP address; other nodes and users reach a node at a fixed address of its network"
-    check_lease
+    ! has ip || check_lease
     check_size
 }
 
@@ -195,7 +396,7 @@ node_address() {
     echo "$found"
 }
 
-# The default of AlmaLinux's installation is DHCP.
+# The default of both systems' installation is DHCP.
 check_lease() {
     local own
     own=$(node_address)
@@ -206,9 +407,14 @@ check_lease() {
 
 # Whether the cluster to join answers, and has the same time.
 check_center() {
-    local date difference
+    local date='' difference
     [[ $mode != center && $center == https://* ]] || return 0
-    date=$(curl -ksI --noproxy '*' --max-time 10 "$center" | tr -d '\r' | sed -n 's/^date: //Ip') || :
+    if has curl; then
+        date=$(curl -ksI --noproxy '*' --max-time 10 "$center" | tr -d '\r' | sed -n 's/^date: //Ip') || :
+    elif [[ $center =~ ^https://\[?([^]/]*[^]/:])\]?:([0-9]+)/?$ || $center =~ ^https://\[?([^]/]*) ]]; then
+        # Debian gets curl only with our package. Without it, the clocks are not compared.
+        ! timeout 10 bash -c ': <"/dev/tcp/$1/$2"' - "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]:-443}" 2>/dev/null || return 0
+    fi
     if [ -z "$date" ]; then
         problem "$center does not answer; check the address, and that its firewall lets this host connect"
         return
@@ -263,6 +469,7 @@ take_file() {
 open_bundle() {
     local source=${bundle:-$0} name signer fingerprint trusted
     [ -f "$source" ] || { echo "$source is not a file; download the installer to a file, and run: bash FILE"; return 1; }
+    has ssh-keygen || { echo "ssh-keygen, which verifies the bundle, is missing; install it with: $INSTALLER install $SSH_PACKAGE"; return 1; }
     rm -rf $NEW
     mkdir -p $NEW
     find_files "$source"
@@ -308,7 +515,7 @@ try_release() (
     local variable status=0
     rm -rf $TRIAL
     mkdir $TRIAL
-    rpm --install --root $TRIAL --nodeps --noscripts --notriggers --noplugins --nosignature "$(package_of "$1")" 2>&1 || return 1
+    unpack_package "$1" $TRIAL 2>&1 || return 1
     while read -rd '' variable; do # settings from the unit of the service
         export "${variable?}"
     done < <(grep -sz '^GIRGINOSVM_' "/proc/$(systemctl show -P MainPID girginosvm)/environ")
@@ -320,8 +527,10 @@ try_release() (
 # Compares the package in the bundle with the installed one, and with the clock. Only a kept bundle may be older.
 check_release() {
     local new built old reason
-    read -r new built < <(rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE} %{BUILDTIME}\n' "$(package_of $NEW)")
-    for old in $(installed && rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm); do
+    reason=$(bundle_fault $NEW)
+    [ -z "$reason" ] || { problem "$reason"; return; }
+    new=$(release_of $NEW) built=$(built_at $NEW)
+    for old in $(installed_releases); do
         if ! is_newer "$old" "$new"; then
             continue
         elif ! same_bundle $NEW $PREVIOUS && ! same_bundle $NEW $KEPT; then
@@ -342,7 +551,7 @@ find_problems() {
     if [ "$(id -u)" != 0 ]; then
         problem "root is required; run it with sudo"
     elif reason=$(open_bundle); then
-        check_release
+        [ -n "$(system_fault)" ] || check_release
     else
         problem "$reason"
     fi
@@ -351,37 +560,25 @@ find_problems() {
 # --- steps: each does nothing if it is already done ------------------------------------------------------------------
 
 install_packages() {
-    local package name old action=install options=(-y --setopt=localpkg_gpgcheck=0)
-    package=$(package_of $NEW)
-    name=$(rpm -qp --nosignature "$package" 2>/dev/null)
-    if rpm -q "$name" >/dev/null; then
-        # An interrupted upgrade leaves the old package beside the new one.
-        for old in $(rpm -q girginosvm | grep -vxF "$name"); do rpm -e "$old" >>$LOG 2>&1; done
-        # Changed settings (c) are no damage.
-        if [ ! -e $UNFINISHED ] && [ "$(rpm -V girginosvm | grep -cv ' c /')" = 0 ]; then
-            say "$name is installed"
-            return
-        fi
-        action=reinstall
+    local release origin="the host's repositories"
+    release=$(release_of $NEW)
+    if settle_package "$release" && [ ! -e $UNFINISHED ]; then
+        say "girginosvm $release is installed"
+        return
     fi
-    if [ -d "$NEW/packages/repodata" ]; then
-        say "installing $name, and what it requires from the bundle (log: $LOG)"
-        options+=("--disablerepo=*" "--repofrompath=girginosvm-bundle,file://$NEW/packages" --refresh
-            --setopt=girginosvm-bundle.gpgcheck=0)
-    else
-        say "installing $name, and what it requires from the host's repositories (log: $LOG)"
-    fi
+    ! has_requirements $NEW || origin='the bundle'
+    say "installing girginosvm $release, and what it requires from $origin (log: $LOG)"
     touch $UNFINISHED
-    # In a session of its own, dnf also ends its work if this script is killed or the connection is lost.
-    setsid --wait dnf "${options[@]}" $action "$package" </dev/null >>$LOG 2>&1 ||
-        fail "dnf could not install the packages; correct this, and run the installer again: $(tail -n 5 $LOG)"
+    sync $DATA
+    add_package $NEW ||
+        fail "$INSTALLER could not install the packages; correct this, and run the installer again: $(tail -n $LOG_LINES $LOG)"
     rm $UNFINISHED
 }
 
 # Whether the program works with the libraries of this host. A service would only end, again and again.
 test_program() {
     local output change
-    change=$(rpm -qa --qf '%{INSTALLTID}\n' | sort -n | tail -n 1)
+    change=$(last_package_change)
     if grep -qsxF "$change" $TESTED; then return; fi
     say "checking the installed program"
     output=$(girginosvm selftest 2>&1 </dev/null | tee -a $LOG) ||
@@ -416,11 +613,28 @@ zone_of() {
         firewall-cmd --get-default-zone
 }
 
+# Prints the name of a firewall other than firewalld and ours that drops packets to this host, if there is one.
+other_firewall() {
+    if [[ $(ufw status 2>/dev/null) == 'Status: active'* ]]; then echo ufw; return; fi
+    { nft list ruleset 2>/dev/null || :; } | awk '
+        $1 == "table" { table = $2 " " $3 }
+        $1 == "chain" { chain = table " " $2 }
+        table ~ /^(bridge|netdev|arp) | girginosvm/ { next }
+        / hook input / { reached[chain] = 1 }
+        /[ \t](drop|reject)([ ;,]|$)|"REJECT"/ { drops[chain] = 1 }
+        { for (i = 1; i < NF; i++) if ($i == "jump" || $i == "goto") { from[++n] = chain; to[n] = table " " $(i + 1); sub(/,$/, "", to[n]) } }
+        END {
+            for (depth = 0; depth < 16; depth++) for (i = 1; i <= n; i++) if (from[i] in reached) reached[to[i]] = 1
+            for (chain in reached) if (chain in drops) { split(chain, name, " "); print "nftables (table " name[1] " " name[2] ")"; exit }
+        }'
+}
+
 open_firewall() {
-    local own zone
+    local own zone other
     local ports="TCP ports 80, 1995 to 1998, 7789 to 7988, 49152 to 49215 and UDP ports 1995, 4789"
     if ! firewall-cmd --state >/dev/null 2>&1; then
-        say "firewalld does not run; another firewall has to let in $ports"
+        other=$(other_firewall)
+        [ -z "$other" ] || warn "the firewall $other drops packets to this host; it has to let in $ports"
         return
     fi
     for own in "$(node_address)" $(setting replication_address); do
@@ -456,7 +670,7 @@ services_are_current() {
     for service in girginosvm-raft girginosvm; do
         systemctl is-active --quiet "$service" || return 1
         started=$(systemctl show --timestamp=unix --property=ExecMainStartTimestamp --value "$service")
-        for changed in "$(rpm -q --qf '%{INSTALLTIME}' girginosvm)" "$(stat -c %Y $SETTINGS)"; do
+        for changed in "$(installed_at)" "$(stat -c %Y $SETTINGS)"; do
             [ "${started#@}" -gt "$changed" ] || return 1
         done
     done
@@ -616,7 +830,7 @@ print_result() {
 }
 
 clean_up() {
-    rm -rf $NEW $VERIFIED $TRIAL
+    rm -rf $NEW $VERIFIED $TRIAL $SOURCE
     rmdir --ignore-fail-on-non-empty $DATA 2>/dev/null || :
 }
 

@@ -19,7 +19,7 @@ entries=()
 for file in "$mirror"/girginosvm-*-install.sh; do
     [ -f "$file" ] || fail "$mirror has no file girginosvm-VERSION-install.sh; make bundle writes one"
     name=${file##*/}
-    version=$(sed -n 's|^#file [0-9]* packages/girginosvm-\([0-9][^-]*\)-.*|\1|p; /^#archive$/q' "$file")
+    version=$(sed -n 's|^#file [0-9]* packages/girginosvm[-_]\([0-9][^-]*\)-.*|\1|p; /^#archive$/q' "$file" | sort -u)
     [ "$name" = "girginosvm-$version-install.sh" ] || fail "$file contains ${version:-no release}, not what its name says"
     grep -qaxF "$signer" "$file" || fail "$file is not signed with $key, so nodes would refuse either it or the list"
     entries+=("$(printf '    {"version": "%s", "file": "%s", "sha256": "%s", "size_bytes": %s}' \

@@ -53,12 +53,14 @@ copy_bundle() {
 }
 
 require_installed() {
-    [ "$(rpm -q --qf '%{VERSION}-%{RELEASE}' girginosvm)" = "$(release_of "$1")" ] ||
-        refuse "$(rpm -q girginosvm) was not installed from $KEPT; run the bundle of that release once"
+    [ "$(installed_releases)" = "$(release_of "$1")" ] ||
+        refuse "girginosvm $(installed_releases) was not installed from $KEPT; run the bundle of that release once"
 }
 
 verify() {
     local source reason needed free
+    reason=$(system_fault)
+    [ -z "$reason" ] || refuse "$reason"
     source=$(value_in $REQUEST bundle)
     if [[ $action == *rollback ]]; then
         [ -e $PREVIOUS ] || refuse "this host has no previous release"
@@ -74,18 +76,18 @@ verify() {
     # The previous release may be from before a change of the key.
     [[ $action != *rollback ]] || key=$(ssh-keygen -lf $PREVIOUS/signer.pub | cut -d' ' -f2)
     copy_bundle "$source" $TARGET
+    reason=$(bundle_fault $TARGET)
+    [ -z "$reason" ] || refuse "$reason"
     [[ $action == *rollback ]] || is_newer "$(version_of $TARGET)" "$(version_of $OLD)" ||
         refuse "$(version_of $TARGET) is not newer than the installed release $(version_of $OLD)"
     [ "$(version_of $TARGET)" = "$version" ] || refuse "the bundle has release $(version_of $TARGET), not $version"
 }
 
-# Runs rpm with the package of a bundle, and no other. --nopostun: the package would restart all services at once.
-# _flush_io: each file is on the disk before it replaces the old one, so that a power failure leaves no empty unit.
-run_rpm() {
+# when_unlocked FUNCTION BUNDLE: runs test_package or replace_package.
+when_unlocked() {
     local output deadline=$(($(now) + 600))
-    until output=$(timeout -v -k 10 600 rpm --upgrade --oldpackage --replacepkgs --nosignature --nopostun \
-        --define '_flush_io 1' "${@:2}" "$(package_of "$1")" 2>&1 </dev/null); do
-        [[ $output == *"transaction lock"* && $(now) -lt $deadline ]] || refuse "rpm cannot install the package: $output"
+    until output=$("$@" 2>&1 </dev/null); do
+        [[ $output == *"$LOCKED"* && $(now) -lt $deadline ]] || refuse "$UNPACKER cannot install the package: $output"
         sleep 2 # another program is changing packages
     done
     [ -z "$output" ] || say "$output"
@@ -93,7 +95,7 @@ run_rpm() {
 
 check() {
     local output
-    run_rpm $TARGET --test
+    when_unlocked test_package $TARGET
     try_release $TARGET
     if ! cmp -s $TARGET/SHA256SUMS $PASSED; then
         output=$(timeout -v -k 10 600 $TRIAL/usr/bin/girginosvm selftest 2>&1 </dev/null) ||
@@ -107,11 +109,11 @@ check() {
 
 install_release() {
     local files file
-    run_rpm "$1"
-    files=$(rpm -ql girginosvm)
-    # What an interrupted rpm leaves: files of a package that it has not recorded, and unfinished ones.
+    when_unlocked replace_package "$1"
+    files=$(package_files)
+    # What an interrupted rpm or dpkg leaves: files of a package that it has not recorded, and unfinished ones.
     find $PROGRAM ! -type d | { grep -vxFf <(echo "$files") || :; } | xargs -rd '\n' rm -f
-    while read -r file; do rm -f "$file;"????????; done < <(grep -v "^$PROGRAM/" <<<"$files")
+    while read -r file; do remove_unfinished "$file"; done < <(grep -v "^$PROGRAM/" <<<"$files")
     xargs -d '\n' dirname <<<"$files" | sort -u | xargs -d '\n' sync 2>/dev/null || : # documentation may be left out
     systemctl daemon-reload
     # A socket that only the other release has would stay active without its unit.

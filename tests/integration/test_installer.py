@@ -192,7 +192,7 @@ def test_all_problems_are_listed_before_anything_is_changed(releases: tuple[Rele
                 "12 characters",
             ),
             *(
-                "AlmaLinux 9.0 (Purple Lion) on x86_64; AlmaLinux 10",
+                "AlmaLinux 9.0 (Purple Lion) on x86_64; AlmaLinux 10 or Debian 13",
                 "port 1996 is used by another program: ",
                 "python3",
             ),

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.host
 # The installer keeps the bundle, and holds its lock while it tests the host.
 SCRIPT = """
 for directory in /var/lib /run /usr/local/sbin; do mount -t tmpfs tmpfs $directory; done
+echo ID=almalinux >/run/os-release; mount --bind /run/os-release /etc/os-release
 printf '#!/bin/sh\\n[ "$1" = -q ] && echo %s || echo 0.4.0-1\\n' "$2" >/usr/local/sbin/rpm; chmod +x /usr/local/sbin/rpm
 (sed '/^#file /Q' "$1" >/run/install.sh; . /run/install.sh; bundle=$1; key=$(ssh-keygen -lf "$4" | cut -d' ' -f2)
     open_bundle; keep_bundle)

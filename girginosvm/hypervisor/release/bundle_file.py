@@ -17,7 +17,9 @@ SIGNER: Final = "signer.pub"
 _UNSIGNED: Final = (CHECKSUMS, SIGNATURE, SIGNER)
 _BLOCK_BYTES: Final = 1 << 20  # also the limit for the script, and for each file that is kept in memory
 _INDEX: Final = re.compile(rb"^((?:#file [0-9]{1,12} [A-Za-z0-9._+~^/-]+\n)+)#archive\n", re.MULTILINE)
-_PACKAGE: Final = re.compile(rf"^[0-9a-f]{{64}}  packages/girginosvm-({VERSION_PATTERN})-[^-/\n]+\.rpm$", re.MULTILINE)
+_PACKAGE: Final = re.compile(
+    rf"^[0-9a-f]{{64}}  packages/girginosvm[-_]({VERSION_PATTERN})-[^-/\n]+\.(rpm|deb)$", re.MULTILINE
+)
 
 
 class BundleFile(msgspec.Struct, frozen=True):

@@ -19,8 +19,8 @@ from girginosvm.core.errors import (
     as_problem,
 )
 from girginosvm.core.host.leases import ObservedLease
-from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.core.storage.fullness import is_full
 from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.replication.protection.lease_watch import LeaseWatch, active_subjects
 from girginosvm.features.replication.protection.own_takeovers import own_takeovers

@@ -13,7 +13,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.guests.pauses import IO_ERROR
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
-from girginosvm.core.host.pool_space import is_full
+from girginosvm.core.storage.fullness import is_full
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.vm.desired_state import DesiredNic, DesiredVm

@@ -67,7 +67,7 @@ class BootedHost(KernelHost):
     boot_timeout_s = 400
 
     def _start_machine(self) -> None:
-        system = f"file={self.state}/system.raw,format=raw,if=none,id=system,cache=unsafe"
+        system = f"{self._system_drive()},if=none,id=system,cache=unsafe"
         self._spawn(
             "qemu-system-x86_64",
             *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-machine", "q35"),
@@ -78,6 +78,9 @@ class BootedHost(KernelHost):
             *(word for name in ("data1", "data2") for word in self._disk_options(name)),
             *(word for tap in self.switch.connect_taps(self.name) for word in self._network_options(tap)),
         )
+
+    def _system_drive(self) -> str:
+        return f"file={self.state}/system.raw,format=raw"
 
     def _boot_options(self) -> tuple[str, ...]:
         (kernel,) = target_system().glob("boot/vmlinuz-*")

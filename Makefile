@@ -34,7 +34,7 @@ MARK_lab = $(CHOSEN) and lab
 MARK_build = $(CHOSEN) and build
 MARK_all = $(CHOSEN)
 
-.PHONY: help setup tools check lint types imports unit test test-target record compile demo demo-kill demo-look demo-back demo-down demo-failover demo-ceph golden pictures exe rpm bundle releases bench soak lock sim
+.PHONY: help setup tools check lint types imports unit test test-target record compile demo demo-kill demo-look demo-back demo-down demo-failover demo-ceph golden pictures exe rpm deb bundle releases bench soak lock sim
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -155,7 +155,10 @@ bench: tools ## the figures, beside what they are compared with; ONLY=move,failo
 rpm: exe ## the package for AlmaLinux 10, in dist
 	@PY=$(PY) nice -n 10 packaging/rpm/build.sh
 
-bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FILE DEPS=DIR, see docs/start/install.md
+deb: exe ## the package for Debian 13, in dist
+	@PY=$(PY) nice -n 10 packaging/deb/build.sh
+
+bundle: rpm deb ## one signed file that installs girginosvm on AlmaLinux 10 and Debian 13; KEY=FILE DEPS=DIR, see docs/start/install.md
 	@KEY=$(KEY) DEPS=$(DEPS) packaging/bundle.sh
 
 releases: ## write and sign the list of a mirror for updates; MIRROR=DIR KEY=FILE DAYS=30, see docs/operate/updates.md

@@ -27,10 +27,10 @@ tests)
     packages="$packages rpm genisoimage patchelf ccache debootstrap openssh-client openssh-server sudo
               chromium-headless-shell curl jq pebble dnf createrepo-c firewalld shellcheck lvm2 thin-provisioning-tools
               swtpm swtpm-tools bind9-utils libnbd0 busybox isc-dhcp-client slapd ldap-utils oathtool php-cli php-curl
-              prometheus ansible-core pngquant rclone"
+              prometheus ansible-core pngquant rclone lintian"
     programs="$programs debootstrap rpmbuild sshd sudo pebble curl jq dnf createrepo_c firewalld shellcheck
               named-checkzone lvm thin_check swtpm_setup slapd ldapsearch busybox dhclient oathtool php prometheus
-              promtool ansible-playbook pngquant rclone $venv/bin/pytest"
+              promtool ansible-playbook pngquant rclone lintian $venv/bin/pytest"
     requirements=requirements/dev.txt
     npm_folders="$npm_folders tests/panel"
     ;;

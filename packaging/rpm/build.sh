@@ -8,7 +8,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 tree=$(realpath "${1:-dist/girginosvm.dist}")
 output=$(realpath -m "${2:-dist}")
-PY=${PY:-.venv/bin/python}
 command -v rpmbuild >/dev/null || { echo "rpm: rpmbuild is missing; make tools installs it" >&2; exit 1; }
 [ -x "$tree/girginosvm.bin" ] || { echo "rpm: $tree has no girginosvm.bin; make exe compiles it" >&2; exit 1; }
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)} LC_ALL=C.UTF-8 TZ=UTC
@@ -16,18 +15,15 @@ umask 022
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# The packages that were compiled in are those of the compiler's environment (build/compile.sh).
-packages=$(ls -dt "${XDG_CACHE_HOME:-$HOME/.cache}"/girginosvm/exe-env*/lib/python3*/site-packages 2>/dev/null | head -1) || true
-[ -n "$packages" ] || packages=$("$PY" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
-"$PY" packaging/rpm/make_files.py "$work/made" "$tree" "$packages"
+packaging/rpm/shared_files.sh "$tree" "$work/shared"
 
 version=${PACKAGE_VERSION:-$(sed -n 's/^version = "\(.*\)"$/\1/p' pyproject.toml)}
 name=girginosvm-$version-${RELEASE:-1}.el10.x86_64.rpm
 bundled=$(find "$tree" -name '*.so*' -printf '%f\n' | LC_ALL=C sort -u | sed 's/[.+]/[&]/g' | paste -sd'|')
 rpmbuild -bb --quiet --nodeps --target x86_64-linux \
     --define "_topdir $work" --define "_rpmdir $work" --define "_rpmfilename girginosvm.rpm" \
-    --define "gvm_version $version" --define "gvm_release ${RELEASE:-1}" --define "gvm_tree $tree" --define "gvm_files $PWD/packaging/rpm" \
-    --define "gvm_made $work/made" --define "gvm_bundled ${bundled:-none}" --define "gvm_compression ${COMPRESSION:-19}" \
+    --define "gvm_version $version" --define "gvm_release ${RELEASE:-1}" --define "gvm_shared $work/shared" --define "gvm_files $PWD/packaging/rpm" \
+    --define "gvm_list $work/files" --define "gvm_bundled ${bundled:-none}" --define "gvm_compression ${COMPRESSION:-19}" \
     packaging/rpm/girginosvm.spec
 mkdir -p "$output"
 mv "$work/girginosvm.rpm" "$output/$name"

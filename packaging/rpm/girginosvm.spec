@@ -4,14 +4,8 @@
 %global program /usr/libexec/girginosvm
 # These are restarted by an upgrade and stopped by a removal. girginosvm-guests.service is not: that would end all VMs.
 %global units girginosvm-guard.service girginosvm-raft.service girginosvm.service
-# The sockets start, restart and stop with girginosvm.service.
-%global worker_units girginosvm-worker.socket girginosvm-worker@.service girginosvm_workers.slice
-%global disk_units girginosvm-disks.socket girginosvm-disks@.service
-%global dnf_units girginosvm-packages.socket girginosvm-packages@.service
-# girginosvm.service starts the first, and the first the second. The package never restarts that: it installs the package.
-%global update_units girginosvm-update.path girginosvm-update.service
-# These, too, start, restart and stop with girginosvm.service.
-%global portal_units girginosvm-portal.path girginosvm-portal.service
+# The sockets and the portal start, restart and stop with girginosvm.service. The package never restarts
+# girginosvm-update.service: that installs the package.
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
 %global selinux_module /usr/share/selinux/packages/girginosvm.cil
 # The checksum of our definitions for firewalld, and the file with that of those which it has loaded.
@@ -82,40 +76,11 @@ girginosvm turns hosts into one virtualization platform: VMs, networks and
 storage are controlled from any node, by command line, REST API or panel.
 
 %install
-install -d %{buildroot}%{program} %{buildroot}/usr/bin %{buildroot}/usr/share/licenses
-cp -r %{gvm_tree}/. %{buildroot}%{program}
-find %{buildroot}%{program} -type d -exec chmod 0755 {} +
-find %{buildroot}%{program} -type f -exec chmod 0644 {} +
-find %{buildroot}%{program} -type f '(' -name '*.so' -o -name '*.so.*' -o -name girginosvm.bin ')' -exec chmod 0755 {} +
-ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm
-ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-center
-
-cd %{gvm_files}
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{disk_units} %{dnf_units} %{update_units} %{portal_units} girginosvm-guests.service
-install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system girginosvm-file-check.service girginosvm-file-check.timer
-install -D -m 0755 -t %{buildroot}/usr/local/bin error-correlate.sh worker-artifact-healthcheck.sh
-install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
-install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
-install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/policies firewalld/policies/*
-install -D -m 0644 girginosvm.cil %{buildroot}%{selinux_module}
-install -D -m 0600 girginosvm.toml %{buildroot}/etc/girginosvm/girginosvm.toml
-install -D -m 0644 girginosvm.modprobe %{buildroot}/usr/lib/modprobe.d/girginosvm.conf
-install -D -m 0644 -t %{buildroot}/usr/lib/udev/rules.d 12-girginosvm.rules
-install -D -m 0644 girginosvm.res %{buildroot}/etc/drbd.d/girginosvm.res
-
-cd %{gvm_made}
-install -D -m 0644 -t %{buildroot}/usr/share/man/man8 man/*
-install -D -m 0644 completion/bash %{buildroot}/usr/share/bash-completion/completions/girginosvm
-install -D -m 0644 completion/zsh %{buildroot}/usr/share/zsh/site-functions/_girginosvm
-install -D -m 0644 completion/fish %{buildroot}/usr/share/fish/vendor_completions.d/girginosvm.fish
-ln -s girginosvm %{buildroot}/usr/share/bash-completion/completions/girginosvm-center
-ln -s girginosvm.fish %{buildroot}/usr/share/fish/vendor_completions.d/girginosvm-center.fish
-install -D -m 0644 -t %{buildroot}/usr/share/licenses/girginosvm licenses/*
-
-cd %{gvm_files}/../..
-find integrations \( -name '.*' -o -name __pycache__ -o -name '*.tfstate*' \) -prune -o -type f \
-    -exec install -D -m 0644 {} %{buildroot}/usr/share/girginosvm/{} \;
+cp -a %{gvm_shared}/. %{buildroot}
+install -D -m 0644 %{gvm_files}/girginosvm.cil %{buildroot}%{selinux_module}
+# The files in directories of other packages.
+cd %{buildroot}
+find usr -type d -name girginosvm -prune -o ! -type d -printf '/%%p\n' | sort >%{gvm_list}
 
 %post
 # The types of the directories have to be known before the directories are created.
@@ -154,43 +119,10 @@ else
     semodule -X 200 -r girginosvm || :
 fi
 
-%files
+%files -f %{gvm_list}
 %{program}
-/usr/bin/girginosvm
-/usr/bin/girginosvm-center
-/usr/local/bin/error-correlate.sh
-/usr/local/bin/worker-artifact-healthcheck.sh
-/usr/lib/systemd/system/girginosvm-file-check.service
-/usr/lib/systemd/system/girginosvm-file-check.timer
-/usr/lib/systemd/system/girginosvm-disks.socket
-/usr/lib/systemd/system/girginosvm-disks@.service
-/usr/lib/systemd/system/girginosvm-guard.service
-/usr/lib/systemd/system/girginosvm-guests.service
-/usr/lib/systemd/system/girginosvm-packages.socket
-/usr/lib/systemd/system/girginosvm-packages@.service
-/usr/lib/systemd/system/girginosvm-portal.path
-/usr/lib/systemd/system/girginosvm-portal.service
-/usr/lib/systemd/system/girginosvm-raft.service
-/usr/lib/systemd/system/girginosvm-update.path
-/usr/lib/systemd/system/girginosvm-update.service
-/usr/lib/systemd/system/girginosvm-worker.socket
-/usr/lib/systemd/system/girginosvm-worker@.service
-/usr/lib/systemd/system/girginosvm.service
-/usr/lib/systemd/system/girginosvm_workers.slice
-/usr/lib/tmpfiles.d/girginosvm.conf
-/usr/lib/modprobe.d/girginosvm.conf
-/usr/lib/firewalld/*/girginosvm*.xml
-/usr/lib/udev/rules.d/12-girginosvm.rules
-%{selinux_module}
 %dir /etc/girginosvm
 %config(noreplace) /etc/girginosvm/girginosvm.toml
 %config /etc/drbd.d/girginosvm.res
 /usr/share/girginosvm
-/usr/share/man/man8/girginosvm.8
-/usr/share/man/man8/girginosvm-center.8
-/usr/share/bash-completion/completions/girginosvm
-/usr/share/bash-completion/completions/girginosvm-center
-/usr/share/zsh/site-functions/_girginosvm
-/usr/share/fish/vendor_completions.d/girginosvm.fish
-/usr/share/fish/vendor_completions.d/girginosvm-center.fish
 %license /usr/share/licenses/girginosvm

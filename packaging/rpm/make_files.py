@@ -1,4 +1,4 @@
-"""Writes the files of the RPM that are made from others: man pages, shell completion and licence texts.
+"""Writes the files of the packages that are made from others: man pages, shell completion and licence texts.
 
     make_files.py OUTPUT TREE PACKAGES
 

@@ -88,31 +88,21 @@ def build_requirements(folder: Path, package: Path) -> tuple[Path, Path]:
     return distribution, folder / "noarch/services-1-1.noarch.rpm"
 
 
-class AlmaLinuxHost(SystemdHost):
-    """A host on which the RPM can be installed, and then used with ``girginosvm``."""
-
-    def __init__(self, name: str = "h1", *, switch: Switch | None = None) -> None:
-        network = NETWORK.format(address=switch.address(name)) if switch else ""
-        super().__init__(name, switch=switch, prepare=PREPARE + network)
+class ProductHost(SystemdHost):
+    """A host of either platform, which is used with ``girginosvm`` once the package is installed."""
 
     def start_services(self, images: dict[str, Path]) -> None:
-        """Do what docs/start/install.md says after the RPM, with a mirror of these images in a directory on it."""
+        """Do what docs/start/install.md says after the package, with a mirror of these images in a directory on it."""
         key = image_mirror.create_mirror(self.files / "srv/images", images)
         (self.files / "etc/girginosvm/girginosvm.toml").write_text(
             f'address = "{self.address}"\nimage_mirror = "/srv/images"\nimage_trust_key = "/srv/images/{key.name}"\n'
         )
-        self.run("firewall-cmd", "--permanent", "--add-service=girginosvm")
-        self.run("firewall-cmd", "--reload")
+        self.open_firewall()
         self.run("systemctl", "enable", "--now", "girginosvm-raft", "girginosvm", timeout=120)
         wait_until(lambda: self.girginosvm("node", "list"), 60, "the first report of the node")
 
-    def install(self, *packages: Path) -> None:
-        """Install or upgrade packages."""
-        for package in packages:
-            copy = self.files / "var/tmp" / package.name
-            copy.write_bytes(package.read_bytes())
-            self.run(*installable.RPM, "-U", Path("/var/tmp") / package.name, timeout=300)
-            copy.unlink()
+    def open_firewall(self) -> None:
+        """Open the ports of the node, if the host has a firewall."""
 
     def girginosvm(self, *arguments: str, timeout: float = 120) -> Any:
         """Run a command of the installed program as root, and return its JSON output."""
@@ -139,3 +129,23 @@ class AlmaLinuxHost(SystemdHost):
     def qemu_processes(self) -> list[int]:
         """The QEMU processes of VMs, with their numbers inside the host."""
         return [int(pid) for pid in self.run("pgrep", "-f", "guest=", check=False).stdout.split()]
+
+
+class AlmaLinuxHost(ProductHost):
+    """A host on which the RPM can be installed."""
+
+    def __init__(self, name: str = "h1", *, switch: Switch | None = None) -> None:
+        network = NETWORK.format(address=switch.address(name)) if switch else ""
+        super().__init__(name, switch=switch, prepare=PREPARE + network)
+
+    def install(self, *packages: Path) -> None:
+        """Install or upgrade packages."""
+        for package in packages:
+            copy = self.files / "var/tmp" / package.name
+            copy.write_bytes(package.read_bytes())
+            self.run(*installable.RPM, "-U", Path("/var/tmp") / package.name, timeout=300)
+            copy.unlink()
+
+    def open_firewall(self) -> None:
+        self.run("firewall-cmd", "--permanent", "--add-service=girginosvm")
+        self.run("firewall-cmd", "--reload")

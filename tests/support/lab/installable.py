@@ -10,10 +10,12 @@ import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from tests.support.lab import machine
 from tests.support.node_processes import REPO
+
+Kind = Literal["rpm", "deb"]
 
 # The rpm of Debian 12 installs nothing without this option, which later releases do not have.
 RPM: Final = ("rpm",) if machine.IN_TARGET_SYSTEM else ("rpm", "--force-debian")
@@ -66,21 +68,23 @@ def run(*command: str | Path, **environment: str) -> str:
     return result.stdout
 
 
-def package_tree(tree: Path, folder: Path, release: int, source: Path = REPO, **environment: str) -> Path:
-    """Package the program in ``tree`` outside of the target system, as ``make rpm`` does in ``source``."""
-    command = machine.on_machine(source / "packaging/rpm/build.sh", tree, folder)
+def package_tree(
+    tree: Path, folder: Path, release: int, source: Path = REPO, *, kind: Kind = "rpm", **environment: str
+) -> Path:
+    """Package the program in ``tree`` outside of the target system, as ``make rpm`` or ``make deb`` in ``source``."""
+    command = machine.on_machine(source / f"packaging/{kind}/build.sh", tree, folder)
     output = run(*command, RELEASE=str(release), COMPRESSION="1", PY=machine.PYTHON, **environment)
     return Path(output.splitlines()[-1])
 
 
-def build_package(folder: Path, release: int = 1) -> Path:
-    """Build the RPM of a program that runs this checkout."""
+def build_package(folder: Path, release: int = 1, *, kind: Kind = "rpm") -> Path:
+    """Build the package of a program that runs this checkout."""
     tree = folder / f"tree-{release}"
-    tree.mkdir(parents=True)
+    tree.mkdir(parents=True, exist_ok=True)
     (tree / "girginosvm.bin").write_text(PROGRAM)
     (tree / "girginosvm.bin").chmod(0o755)
     # Without a compiler's environment in the cache, the licences are those of the tests' packages.
-    return package_tree(tree, folder / "rpm", release, XDG_CACHE_HOME=str(folder))
+    return package_tree(tree, folder / kind, release, kind=kind, XDG_CACHE_HOME=str(folder))
 
 
 def build_distribution(folder: Path, package: Path) -> Path:

@@ -8,7 +8,7 @@ import sys
 
 # Chromium without windows and profiles opens a page far sooner.
 BROWSER = shutil.which("chromium-headless-shell") or shutil.which("chromium") or "chromium-headless-shell"
-INSTALLER = ("dnf", "createrepo_c", "firewalld", "shellcheck")
+INSTALLER = ("dnf", "createrepo_c", "firewalld", "shellcheck", "lintian")
 PROGRAMS = {
     "unit": ("ansible-playbook", "curl", "jq", "named-checkzone", "pebble", "php", "prometheus", "promtool"),
     "host": ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", BROWSER, "rpmbuild", *INSTALLER),

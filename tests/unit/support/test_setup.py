@@ -15,6 +15,7 @@ TOOLS = ("sh", "dirname", "cat", "ls", "sha256sum", "cut")
 OF_DEMO = ("libvirtd", "virsh", "qemu-img", "nft", "cpio")
 ONLY_OF_TESTS = (
     *("debootstrap", "rpmbuild", "sshd", "sudo", "pebble", "curl", "jq", "dnf", "createrepo_c", "firewalld"),
+    "lintian",
     *("shellcheck", "named-checkzone", "drbdadm", "lvm", "thin_check", "swtpm_setup", "slapd", "ldapsearch"),
     *("oathtool", "busybox", "dhclient", "php", "prometheus", "promtool", "ansible-playbook", "pngquant", "rclone"),
 )

@@ -7,7 +7,6 @@ its own there, under a name that no other QEMU can list or guess.
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import secrets
 import shutil
@@ -18,6 +17,7 @@ import msgspec
 
 from girginosvm.core.backup.exports import ExportSpec
 from girginosvm.core.errors import disk_error
+from girginosvm.hypervisor.apparmor.confinement import backup_socket_name
 
 
 class ExportFiles:
@@ -27,8 +27,8 @@ class ExportFiles:
         self._directory = directory
 
     def sockets(self, vm: str) -> Path:
-        """Return the directory of a VM's sockets. Its name is short, since their paths are limited (unix(7))."""
-        return self._directory / hashlib.sha256(vm.encode()).hexdigest()[:16]
+        """Return the directory of a VM's sockets."""
+        return self._directory / backup_socket_name(self._directory, vm)
 
     def new_socket(self, vm: str) -> Path:
         """Return a path for a socket."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import hmac
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
@@ -22,6 +21,7 @@ from girginosvm.features.backup.vm_backup.repositories import DAMAGED, read_back
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext
+from girginosvm.hypervisor.apparmor.confinement import backup_socket_name
 
 _FIRST_PAUSE_S: Final = 1.0
 _MAX_PAUSE_S: Final = 15.0
@@ -51,10 +51,11 @@ class LivePull:
         backup = await self._backup()
         repository = await repository_of(node, backup)
         disks = {_export_name(repository.password, vm.id, disk.number): disk for disk in vm.disks}
+        sockets = node.settings.runtime_path("backup")
         job = ServeDisks(
             repository=repository,
             snapshot=backup.snapshot,
-            socket=str(node.settings.runtime_path("backup", f"{hashlib.sha256(vm.id.encode()).hexdigest()[:16]}.nbd")),
+            socket=str(sockets / f"{backup_socket_name(sockets, vm.id)}.nbd"),
             exports={export: disk_file(disk.number) for export, disk in disks.items()},
         )
         for export, disk in disks.items():

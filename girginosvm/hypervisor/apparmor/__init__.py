@@ -1,0 +1,1 @@
+"""AppArmor, with which libvirt confines each QEMU on Debian (docs/security/apparmor.md)."""

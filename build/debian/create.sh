@@ -3,19 +3,18 @@
 #
 #   bare/      what Debian's installer sets up for "SSH server" and "standard system utilities"
 #   system/    the same after apt has installed what the deb needs, which would take an emulated host far too long
-#   packages/  the files that apt has downloaded for that; `make bundle DEPS=` takes such a directory
+#   packages/  all packages that the deb needs in an empty system, for `make bundle DEPS=`
 #
-# It is kept outside the checkout, for all clones, until this file changes. tests/support/lab/new_debian_host.py boots it.
+# It is kept outside the checkout, for all clones, until this file or the deb's dependencies change.
 set -euo pipefail
+cd "$(dirname "$0")/../.."
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/girginosvm
 mirror=http://deb.debian.org/debian
 defaults=('?priority(standard)?archive(^stable$)' linux-image-amd64 grub-pc busybox zstd openssh-server)
-needed=(
-    libvirt-daemon-system libvirt-daemon-driver-qemu libvirt-daemon-driver-secret libvirt-daemon-log libvirt-clients
-    qemu-system-x86 qemu-utils qemu-block-extra ovmf swtpm swtpm-tools nftables iproute2 libnbd0 curl
-    restic rclone fuse3 guestfish lvm2 thin-provisioning-tools drbd-utils nfs-common librbd1
-    wireguard-tools smartmontools ldap-utils
-)
+# What the deb depends on and recommends, and no more: a further package could hide one that it fails to name.
+libraries=$(grep -v '^#' packaging/deb/libraries | cut -d' ' -f2- | sort -u | paste -sd,)
+needed=$(grep -v '^#' packaging/deb/control | sed -z "s/,\n /, /g; s/@LIBRARIES@/$libraries/" |
+    sed -nE 's/^(Depends|Recommends): //p' | paste -sd,)
 for_tests=(nfs-kernel-server)
 
 # Its mounts and processes end with the command.
@@ -59,10 +58,10 @@ create_system() {
     cp -a "$bare/bare" "$root"
     begin_installation
     inside apt-get update
-    inside apt-get -y --no-install-recommends --download-only install "${needed[@]}"
+    inside apt-get -y --no-install-recommends --download-only -o Dir::State::status=/dev/null satisfy "$needed"
     mkdir "$1/packages"
     cp "$root"/var/cache/apt/archives/*.deb "$1/packages"
-    inside apt-get -y --no-install-recommends install "${needed[@]}" "${for_tests[@]}"
+    inside apt-get -y --no-install-recommends satisfy "$needed" "${for_tests[@]}"
     inside systemctl disable nfs-server.service nfs-blkmap.service
     end_installation
     inside apt-cache gencaches
@@ -90,7 +89,7 @@ stage() {
 
 digest() { sha256sum | cut -c1-16; }
 bare=$cache/new-debian-bare-$({ declare -f create_bare {begin,end}_installation; echo "${defaults[*]}"; } | digest)
-system=$cache/new-debian-system-$({ declare -f create_system; echo "$bare ${needed[*]} ${for_tests[*]}"; } | digest)
+system=$cache/new-debian-system-$({ declare -f create_system; echo "$bare $needed ${for_tests[*]}"; } | digest)
 stage create_bare "$bare"
 stage create_system "$system"
 echo "$system"

@@ -147,7 +147,7 @@ class NewDebianHost(BootedHost):
 
 
 @contextmanager
-def new_debian_hosts(count: int = 1, *, memory_mib: int = 3072) -> Iterator[list[NewDebianHost]]:
-    """Boot hosts on one switch."""
+def new_debian_hosts(count: int = 1, *, memory_mib: int = 2560) -> Iterator[list[NewDebianHost]]:
+    """Boot hosts on one switch. From 2816 MiB on, the BIOS cannot read the system disk, and so cannot start GRUB."""
     with KernelHosts(count, memory_mib=memory_mib, kind=NewDebianHost) as lab:
         yield [host for host in lab.hosts if isinstance(host, NewDebianHost)]

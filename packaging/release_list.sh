@@ -22,8 +22,10 @@ for file in "$mirror"/girginosvm-*-install.sh; do
     version=$(sed -n 's|^#file [0-9]* packages/girginosvm[-_]\([0-9][^-]*\)-.*|\1|p; /^#archive$/q' "$file" | sort -u)
     [ "$name" = "girginosvm-$version-install.sh" ] || fail "$file contains ${version:-no release}, not what its name says"
     grep -qaxF "$signer" "$file" || fail "$file is not signed with $key, so nodes would refuse either it or the list"
-    entries+=("$(printf '    {"version": "%s", "file": "%s", "sha256": "%s", "size_bytes": %s}' \
-        "$version" "$name" "$(sha256sum <"$file" | cut -d' ' -f1)" "$(stat -Lc %s "$file")")")
+    platforms=$(sed -n '/^#archive$/q; s|^#file [0-9]* packages/girginosvm-[0-9].*\.rpm$|"almalinux"|p
+        s|^#file [0-9]* packages/girginosvm_[0-9].*\.deb$|"debian"|p' "$file" | paste -sd ,)
+    entries+=("$(printf '    {"version": "%s", "file": "%s", "sha256": "%s", "size_bytes": %s, "platforms": [%s]}' \
+        "$version" "$name" "$(sha256sum <"$file" | cut -d' ' -f1)" "$(stat -Lc %s "$file")" "$platforms")")
 done
 
 list=$mirror/releases.json expires=$(date -u -d "+$days days" +%FT%TZ)

@@ -160,6 +160,24 @@ def test_three_nodes_are_updated_from_a_mirror_during_writes_and_with_a_protecte
     link.path.unlink()
 
 
+def test_bundle_without_the_package_of_a_node_begins_no_update(
+    start_node: StartNode, publisher: Publisher, mirror: Mirror
+) -> None:
+    node = start_node("n1").ready()
+    install({"n1": node}, publisher)
+    with host_of(node).edit("facts") as facts:
+        facts["os"] = "Debian GNU/Linux 13 (trixie)"
+    node.kill("agent")
+    node.wait_for("/v1/nodes/n1", lambda answer: answer.get("os") == facts["os"])
+    bundle = publisher.bundle(RELEASE, kinds=["rpm"])
+    publisher.write_list()
+    run(node, "mirror", "set", mirror.url)
+    for source in ((), ("--file", bundle)):
+        assert "no package for Debian, which these nodes have: n1" in run(node, "apply", *source, code=10)
+    assert "to_release" not in {name for name, value in node.call("GET", "/v1/update").items() if value}
+    run(node, "apply", "--dry-run", "--file", publisher.bundle(RELEASE, kinds=["deb"]))
+
+
 def test_single_node_refuses_bad_releases_and_keeps_its_level_so_that_a_rollback_loses_nothing(
     start_node: StartNode, publisher: Publisher, mirror: Mirror, tmp_path: Path
 ) -> None:

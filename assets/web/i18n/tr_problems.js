@@ -571,6 +571,7 @@ export default {
   "title.tpm-not-replicated": "TPM'li sanal makineyi replike etmek için 0.3.0 sürümü gerekir",
   "title.trust-key-unreadable": "İmaj imzalama anahtarı okunamıyor",
   "title.release-older": "Sürüm, kurulu sürümden eski",
+  "title.release-platform": "Sürümde bir düğümün sistemi için paket yok",
   "title.release-expired": "Mirror sunucusundaki sürüm listesinin süresi dolmuş",
   "title.release-installed": "Sürüm zaten kurulu",
   "title.release-missing": "Sürüm bulunamadı",

@@ -7,7 +7,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-# As RPM writes versions: a tilde marks one that comes before the release, such as 0.4.0~rc1.
+# As RPM and dpkg write versions: a tilde marks one that comes before the release, such as 0.4.0~rc1.
 VERSION_PATTERN: Final = r"[0-9]{1,9}(?:\.[0-9]{1,9}){0,3}(?:~[a-z]{1,9}[0-9]{0,9})?"
 RELEASE_LIST_NAME: Final = "releases.json"
 RELEASE_LIST_SIGNATURE_NAME: Final = "releases.json.sig"
@@ -33,6 +33,7 @@ class VerifiedBundle(msgspec.Struct, frozen=True):
     version: str
     sha256: str
     size_bytes: int
+    platforms: tuple[str, ...]  # for which it has a package
 
 
 class ListedRelease(msgspec.Struct, frozen=True):
@@ -42,6 +43,7 @@ class ListedRelease(msgspec.Struct, frozen=True):
     file: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9._~+-]{0,199}\Z")]
     sha256: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
     size_bytes: Annotated[int, msgspec.Meta(gt=0)]
+    platforms: tuple[str, ...] = ()  # empty in a list that an earlier release has written
 
 
 class ReleaseList(msgspec.Struct, frozen=True):

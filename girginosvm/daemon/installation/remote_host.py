@@ -65,7 +65,11 @@ class RemoteHost:
                     target=self._target,
                     reason=self._credentials.hide(reason),
                 ),
-                hint=phrase("as root on the host, run: usermod -aG wheel {user}; or sign in as root", user=user),
+                hint=phrase(
+                    "as root on the host, run: usermod -aG wheel {user}, or on Debian: apt install sudo && "
+                    "usermod -aG sudo {user}; or sign in as root",
+                    user=user,
+                ),
             )
         self._prefix, self._sudo_input = with_password, f"{password}\n"
 

@@ -243,7 +243,7 @@ def _sign_in_problem(target: Target, credentials: Credentials) -> Conflict:
         )
     elif credentials.user == "root":
         hint = phrase(
-            "check the password. AlmaLinux refuses passwords of root over SSH by default: "
+            "check the password. AlmaLinux and Debian refuse passwords of root over SSH by default: "
             "use a private key, or a user who may use sudo"
         )
     return Conflict(

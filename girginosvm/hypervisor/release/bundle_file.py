@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host.platform import Platform
 from girginosvm.core.host.release_types import VERSION_PATTERN
 
 CHECKSUMS: Final = "SHA256SUMS"
@@ -20,6 +21,7 @@ _INDEX: Final = re.compile(rb"^((?:#file [0-9]{1,12} [A-Za-z0-9._+~^/-]+\n)+)#ar
 _PACKAGE: Final = re.compile(
     rf"^[0-9a-f]{{64}}  packages/girginosvm[-_]({VERSION_PATTERN})-[^-/\n]+\.(rpm|deb)$", re.MULTILINE
 )
+_PLATFORMS: Final[dict[str, Platform]] = {"rpm": "almalinux", "deb": "debian"}
 
 
 class BundleFile(msgspec.Struct, frozen=True):
@@ -74,3 +76,8 @@ def version_in(checksums: bytes) -> str:
     """Return the version of the package that a list of checksums names; empty if it names none."""
     package = _PACKAGE.search(checksums.decode("utf-8", "replace"))
     return package[1] if package else ""
+
+
+def platforms_in(checksums: bytes) -> tuple[Platform, ...]:
+    """Return the platforms for which a list of checksums names a package."""
+    return tuple(_PLATFORMS[kind] for _, kind in _PACKAGE.findall(checksums.decode("utf-8", "replace")))

@@ -71,7 +71,7 @@ class HostReleases:
         version = bundle_file.version_in(checksums)
         if not version or not content.matches_list() or content.unsigned[bundle_file.SIGNER].strip() != key.encode():
             raise signatures.changed_error(bundle.name)
-        return VerifiedBundle(version, content.sha256, content.size_bytes)
+        return VerifiedBundle(version, content.sha256, content.size_bytes, bundle_file.platforms_in(checksums))
 
     async def verify_list(self, data: bytes, signature: bytes) -> ReleaseList:
         """Verify a mirror's list with the installed key, and parse it."""

@@ -50,7 +50,7 @@ class UpdateService(FakeReleases):
         if content is None or not content.matches_list():
             raise signatures.changed_error(bundle.name)
         return VerifiedBundle(
-            bundle_file.version_in(content.unsigned["SHA256SUMS"]), content.sha256, content.size_bytes
+            bundle_file.version_in(content.unsigned["SHA256SUMS"]), content.sha256, content.size_bytes, ("almalinux",)
         )
 
     async def result(self, request_id):

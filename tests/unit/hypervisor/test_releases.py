@@ -16,7 +16,7 @@ from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.release.driver import HostReleases
 from girginosvm.hypervisor.release_drivers import Releases
 from tests.support.lab import installable
-from tests.support.releases import Publisher, install_bundle
+from tests.support.releases import Publisher, build_bundle, install_bundle
 
 
 @pytest.fixture(scope="module")
@@ -64,7 +64,27 @@ async def test_host_without_bundle_verifies_nothing(driver: Releases, tmp_path: 
 
 async def test_signed_bundle_is_accepted(driver: Releases, bundle: Path) -> None:
     data = bundle.read_bytes()
-    assert await driver.verify(bundle) == VerifiedBundle("0.10.0", hashlib.sha256(data).hexdigest(), len(data))
+    assert await driver.verify(bundle) == VerifiedBundle(
+        "0.10.0", hashlib.sha256(data).hexdigest(), len(data), ("almalinux", "debian")
+    )
+
+
+@pytest.mark.parametrize(("kind", "platform"), [("rpm", "almalinux"), ("deb", "debian")])
+async def test_bundle_of_one_platform_is_verified_listed_and_kept(tmp_path: Path, kind: str, platform: str) -> None:
+    publisher, driver = Publisher(tmp_path / "publisher"), HostReleases(tmp_path)
+    bundle = publisher.bundle("1.0.0~rc1", kinds=[kind])
+    install_bundle(bundle, tmp_path)
+    (listed,) = (await driver.verify_list(*publisher.write_list())).releases
+    verified, installed = await driver.verify(bundle), await driver.installed()
+    assert installed is not None
+    assert {installed.version, verified.version, listed.version} == {"1.0.0~rc1"}
+    assert verified.platforms == listed.platforms == (platform,)
+
+
+def test_packages_of_different_versions_are_not_bundled(publisher: Publisher, tmp_path: Path) -> None:
+    names = ("girginosvm-0.9.0-1.el10.x86_64.rpm", "girginosvm_0.10.0-1_amd64.deb")
+    with pytest.raises(AssertionError, match="are of different versions"):
+        build_bundle(tmp_path, [publisher.key.with_name(name) for name in names], publisher.key)
 
 
 CHANGES: dict[str, Callable[[bytes], bytes]] = {
@@ -102,7 +122,7 @@ async def test_list_has_the_newest_bundle_first(driver: Releases, publisher: Pub
     assert round((listed.expires_ms / 1000 - time.time()) / 86400) == 30
     newest = listed.releases[0]
     assert await driver.verify(publisher.mirror / newest.file) == VerifiedBundle(
-        newest.version, newest.sha256, newest.size_bytes
+        newest.version, newest.sha256, newest.size_bytes, newest.platforms
     )
 
 

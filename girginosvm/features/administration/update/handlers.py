@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from girginosvm import __version__
 from girginosvm.core.access import Actor
 from girginosvm.core.downloads import Attachment
 from girginosvm.core.errors import Conflict, Invalid, NoQuorum, NotFound, SafetyCheckFailed
+from girginosvm.core.host.platform import NAMES, reported_platform
 from girginosvm.core.host.release_types import ListedRelease, is_newer, package_version, version_key
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
@@ -85,7 +86,10 @@ async def _choose_listed(context: NodeContext, url: str, wanted: str) -> ListedR
     raise NotFound("release-missing", detail, hint="girginosvm update check")
 
 
-async def _describe_release(context: NodeContext, request: requests.ApplyUpdate, oldest: str) -> StartUpdate:
+async def _describe_release(
+    context: NodeContext, request: requests.ApplyUpdate, oldest: str
+) -> tuple[StartUpdate, tuple[str, ...]]:
+    """Return the entry that begins the update, and the platforms of its bundle if they are known."""
     if request.bundle and request.release:
         raise Invalid("update-two-sources", phrase("name either a release on the mirror or a file, not both"))
     if request.bundle:
@@ -93,12 +97,13 @@ async def _describe_release(context: NodeContext, request: requests.ApplyUpdate,
             detail = phrase("node {name} has no such bundle; upload it to this node first", name=context.node_name)
             raise NotFound("release-missing", detail, hint="girginosvm update apply --file BUNDLE")
         release, sha256, size_bytes, source = bundle.version, bundle.sha256, bundle.size_bytes, ""
+        platforms = bundle.platforms
     else:
         url = await context.read(mirror_url)
         listed = await _choose_listed(context, url, request.release)
         release, sha256, size_bytes = listed.version, listed.sha256, listed.size_bytes
-        source = mirror.file_url(url, listed.file)
-    return StartUpdate(
+        source, platforms = mirror.file_url(url, listed.file), listed.platforms
+    start = StartUpdate(
         from_release=oldest,
         to_release=release,
         sha256=sha256,
@@ -108,6 +113,24 @@ async def _describe_release(context: NodeContext, request: requests.ApplyUpdate,
         is_forced=request.force,
         is_held=request.hold,
     )
+    return start, platforms
+
+
+def _require_packages(reader: Reader, nodes: Sequence[plan.NodeFacts], platforms: Collection[str]) -> None:
+    """Raise if the bundle lacks the package of a node. A witness reports no system, so its own check finds that."""
+    systems: dict[str, str] = reader.mapping("SELECT id, os FROM node")
+    for platform in NAMES:
+        lacking = [node for node in nodes if reported_platform(systems.get(node.id, "")) == platform]
+        if lacking and platforms and platform not in platforms:
+            raise SafetyCheckFailed(
+                "release-platform",
+                phrase(
+                    "the bundle has no package for {system}, which these nodes have: {names}",
+                    system=NAMES[platform].title,
+                    names=names(lacking),
+                ),
+                hint=phrase("use a bundle with the RPM and the deb, as make bundle writes it"),
+            )
 
 
 async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: Actor) -> responses.UpdatePlan:
@@ -119,7 +142,7 @@ async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: A
             raise
         return await _repeat_answer(context)
     installed = await _installed(context)
-    start = await _describe_release(context, request, min(installed.values(), key=version_key))
+    start, platforms = await _describe_release(context, request, min(installed.values(), key=version_key))
     if refusal := _refusal(start.to_release, installed.values()):
         raise refusal
     view = await context.control.view()
@@ -129,6 +152,7 @@ async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: A
     if not (view.leader and facts.nodes):
         raise NoQuorum("no-leader", phrase("no update can begin without a leader"), hint="girginosvm status --quorum")
     outdated = [node for node in facts.nodes if installed.get(node.id) != start.to_release]
+    await context.read(lambda reader: _require_packages(reader, outdated, platforms))
     for node in outdated:
         if node.is_reachable and (why := plan.quorum_obstacle(node, facts.nodes)):
             raise SafetyCheckFailed("update-costs-quorum", why, hint="girginosvm status --quorum")

@@ -171,7 +171,7 @@ use_deb() {
     }
 
     add_package() {
-        local package sources=() wanted=() damaged=()
+        local package sources=() wanted=()
         package=$(package_of "$1")
         if has_requirements "$1"; then
             rm -rf $SOURCE
@@ -181,16 +181,21 @@ use_deb() {
         fi
         # If a repository does not answer, the installation shows whether it is needed.
         apt-get -q "${sources[@]}" update </dev/null >>$LOG 2>&1 || :
+        set -- "${APT[@]}" "${sources[@]}" install
 
-        # apt does nothing after an interruption of dpkg. What dpkg cannot complete alone is unpacked again.
+        # After an interruption, apt installs nothing new until each package is configured and has what it requires.
         if [ -n "$(unfinished_packages)$(ls /var/lib/dpkg/updates)" ]; then
+            # apt could not unpack our package again, which no source has.
+            [[ $(unfinished_packages) != *girginosvm* ]] || to_its_end "${DPKG[@]}" --unpack "$package" || return
             to_its_end "${DPKG[@]}" --configure --pending || :
-            mapfile -t damaged < <(unfinished_packages | grep -vx girginosvm)
+            to_its_end "$@" --fix-broken || return
         fi
+
+        set -- "$@" --reinstall "$package"
         [ -e $KEPT ] || mapfile -t wanted < <(recommended_packages "$package" "${sources[@]}")
-        set -- "${APT[@]}" "${sources[@]}" install --reinstall "$package" "${damaged[@]}"
-        if [ ${#wanted[@]} -gt 0 ] && ! "$@" --simulate "${wanted[@]}" >>$LOG 2>&1; then
-            ! "$@" --simulate >/dev/null 2>&1 || warn "apt cannot install all of these recommended packages, so it installs none: ${wanted[*]}"
+        if [ ${#wanted[@]} -gt 0 ] && ! "$@" --simulate "${wanted[@]}" >/dev/null 2>&1; then
+            ! "$@" --simulate >/dev/null 2>&1 ||
+                warn "apt cannot install all of these recommended packages, so it installs none of them: ${wanted[*]}"
             wanted=()
         fi
         to_its_end "$@" "${wanted[@]}"
@@ -207,7 +212,9 @@ use_deb() {
     }
 
     replace_package() {
-        GIRGINOSVM_NO_RESTART=1 timeout -v -k 10 600 "${DPKG[@]}" --force-confmiss --install "$(package_of "$1")"
+        GIRGINOSVM_NO_RESTART=1 timeout -v -k 10 600 "${DPKG[@]}" --install "$(package_of "$1")" || return
+        # An interruption may have hit a trigger of another package, such as that of man-db.
+        timeout -v -k 10 600 "${DPKG[@]}" --configure --pending || :
     }
 }
 
@@ -378,7 +385,7 @@ check_host() {
     [ ! -e $UPDATE/request ] || grep -qsx action=verify $UPDATE/request ||
         problem "an update of this host has not ended; it continues with: systemctl start girginosvm-update"
     [ "$(timedatectl show --property=NTPSynchronized --value 2>/dev/null)" = yes ] ||
-        warn "the clock is not synchronized; it shows $(date). Use chrony, with a time server that all nodes reach"
+        warn "the clock is not synchronized; it shows $(date). Use chrony or systemd-timesyncd, with a time server that all nodes reach"
     [ -n "$address" ] || [[ $(hostname -I) =~ [0-9] ]] ||
         problem "the host has no IP address; other nodes and users reach a node at a fixed address of its network"
     ! has ip || check_lease

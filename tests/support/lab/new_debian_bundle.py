@@ -21,12 +21,13 @@ def compiled_package() -> Path:
     return package
 
 
-def compiled_bundle() -> Path:
-    """The installer with that deb, and without the packages that it needs."""
+def compiled_bundle(dependencies: Path | None = None) -> Path:
+    """The installer with that deb, and with the packages in the directory ``dependencies``."""
     folder = _built()
     if not (folder / "key").exists():
         installable.create_key(folder / "key")
-    return installable.build_bundle(folder, compiled_package(), folder / "key")
+    output = folder / ("with-dependencies" if dependencies else "alone")
+    return installable.build_bundle(output, compiled_package(), folder / "key", dependencies)
 
 
 def _built() -> Path:

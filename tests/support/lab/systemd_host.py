@@ -40,6 +40,7 @@ class SystemdHost(Startable):
     ``switch`` the host has a management address; otherwise a loopback device is its only network, and it has no route.
     """
 
+    system = Path("/")  # the files that the host begins with
     last_step = ""  # a shell script like ``prepare``, which runs at every boot, right before systemd
 
     def __init__(self, name: str = "h1", *, switch: Switch | None = None, prepare: str = "") -> None:
@@ -67,7 +68,7 @@ class SystemdHost(Startable):
         argv = ("setpriv", "--pdeathsig", "KILL", "unshare", *NAMESPACES, "--fork", "--kill-child")
         with (self.state / "console.log").open("ab") as log:
             self._unshare = subprocess.Popen(
-                [*argv, INIT, self.state, self.name, self._cgroup],
+                [*argv, INIT, self.state, self.name, self._cgroup, self.system],
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,

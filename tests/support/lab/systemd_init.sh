@@ -1,19 +1,19 @@
 #!/bin/bash
-# Process 1 of a host with systemd: mounts a private copy of this machine's files, and becomes systemd.
+# Process 1 of a host with systemd: mounts a private copy of the directory SYSTEM, and becomes systemd.
 #
-#   systemd_init.sh STATE NAME CGROUP      in new mount, pid, network, uts and ipc namespaces
+#   systemd_init.sh STATE NAME CGROUP SYSTEM      in new mount, pid, network, uts and ipc namespaces
 set -eu
-state=$1 name=$2 cgroup=$3
+state=$1 name=$2 cgroup=$3 system=$4
 # A control group of its own, in which the new cgroup namespace has its root.
 echo $$ >"$cgroup/cgroup.procs"
-if [ "${4:-}" != inside ]; then exec unshare --cgroup "$0" "$state" "$name" "$cgroup" inside; fi
+if [ "${5:-}" != inside ]; then exec unshare --cgroup "$0" "$@" inside; fi
 read -r || : # the input ends when the network devices are there
 
 mount --make-rprivate /
 # The files need not outlast this machine, so nothing is flushed (volatile). That takes a new work directory each time.
 rm -rf "$state/work"
 mkdir -p "$state"/{upper,work,root}
-mount -t overlay -o "lowerdir=/,upperdir=$state/upper,workdir=$state/work,volatile" overlay "$state/root"
+mount -t overlay -o "lowerdir=$system,upperdir=$state/upper,workdir=$state/work,volatile" overlay "$state/root"
 cd "$state/root"
 
 mount -t proc proc proc

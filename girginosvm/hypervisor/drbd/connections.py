@@ -14,6 +14,7 @@ async def disconnect(resources: Resources, vm: str) -> None:
 
     Without ``--force``, DRBD would mark this copy as outdated, and the other host would write on alone.
     """
+    resources.owed_connections.discard(vm)
     applied = resources.applied(vm)
     result = await _drop_connection(resources, applied) if applied else None
     if result is None or result.code:  # DRBD 8.4 also fails when there is no connection

@@ -10,7 +10,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaSpec
-from girginosvm.hypervisor.drbd import backing, kernel_module, status, volumes
+from girginosvm.hypervisor.drbd import backing, kernel_module, net_options, status, volumes
 from girginosvm.hypervisor.drbd.resources import Applied, Resources, check
 from girginosvm.hypervisor.process import run
 
@@ -88,6 +88,8 @@ async def _adjust(resources: Resources, spec: ReplicaSpec, version: int) -> None
         if not is_attached and await backing.is_new(disk, devices[disk.number]):
             peers = [f"--max-peers={_COPIES_OF_METADATA}"] if version >= 9 else []
             check(spec, await resources.drbdadm(spec.vm, "create-md", *peers, f"{spec.vm}/{disk.number}"))
+    if version < 9 and resource is not None and resource.connections:
+        await net_options.prepare_adjust(resources, spec)
     result = await resources.drbdadm(spec.vm, "adjust", spec.vm)
     # DRBD 8.4 does all the rest for a copy that is alone, and then reports that.
     if len(spec.nodes) > 1 or "without knowing my peer" not in result.err:
@@ -103,6 +105,7 @@ async def remove(resources: Resources, vm: str) -> None:
     if vm in await resources.status():
         check(applied.spec, await run("drbdsetup", "down", vm))
     await _detach(applied.spec.disks)
+    resources.owed_connections.discard(vm)
     resources.resizes.pop(vm, None)
     resources.extensions.pop(vm, None)
     for suffix in ("conf", "res", "fencing", "connected", "discards", "json"):  # the last is needed to repeat this

@@ -46,6 +46,8 @@ class Resources:
         # One for each VM: a smaller size that came second would cut a disk off.
         self.resizes: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.extensions: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        # The VMs whose connection was dropped only to change its options. After a restart the agent connects all.
+        self.owed_connections: set[str] = set()
 
     async def _read_status(self) -> dict[str, status.ResourceStatus]:
         """Return all resources of this host by name, also those of others."""

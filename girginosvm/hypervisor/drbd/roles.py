@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.hypervisor.drbd import config, kernel_module, status
+from girginosvm.hypervisor.drbd import config, kernel_module, net_options, status
 from girginosvm.hypervisor.drbd.resources import DRBDADM_TIMEOUT_S, Resources, check
 from girginosvm.hypervisor.process import run
 
@@ -45,10 +45,12 @@ async def allow_two_primaries(resources: Resources, vm: str, *, allowed: bool) -
     """Allow or forbid two primaries."""
     spec, resource = await resources.require(vm)
     connections = {peer.connection for peer in status.describe(spec, resource).peers}
-    if not connections or (connections == {"off"} and kernel_module.loaded_version() < 9):
-        return  # there is no connection that could have the option
+    if not connections:
+        return
+    if kernel_module.loaded_version() < 9:
+        await net_options.set_two_primaries(resources, spec, allowed=allowed)
+        return
     if "connecting" in connections:
-        # DRBD 8.4 frees its HMAC at each net-options, which crashes a handshake that is using it.
         shown = await run("drbdsetup", "show", vm)  # it leaves defaults out
         if not shown.code and ("allow-two-primaries" in shown.out) == allowed:
             return

@@ -96,6 +96,10 @@ class Replicas(Protocol):
         """Return why this host cannot replicate disks and what to do, or an empty text."""
         ...
 
+    async def version(self) -> int:
+        """Return the major version of DRBD that this host uses or would use, or 0 without one. It loads nothing."""
+        ...
+
     async def observe(self) -> tuple[ObservedReplica, ...]:
         """Return all resources of ours that are up, ordered by VM."""
         ...

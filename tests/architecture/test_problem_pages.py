@@ -67,6 +67,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
         "node-cordoned",
         "node-unheard",
         "firmware-missing",
+        "platform-differs",
         "outside-location",
         "network-unavailable",
         "group-apart",

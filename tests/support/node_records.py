@@ -18,9 +18,9 @@ def find_pool(engine: Engine, name: str = "default") -> str:
     return str(engine.rows("SELECT id FROM pool WHERE name = ?", name)[0]["id"])
 
 
-def add_node(engine: Engine, node: str, *, memory_gb: int = 16, **fields: Any) -> None:
+def add_node(engine: Engine, node: str, *, memory_gb: int = 16, os: str = FACTS.os, **fields: Any) -> None:
     """Report a node. Its name is its id, or ``h1`` for the engine's own node."""
-    facts = msgspec.structs.replace(FACTS, memory_bytes=memory_gb * GIB, firmwares=fields.pop("firmwares", ()))
+    facts = msgspec.structs.replace(FACTS, os=os, memory_bytes=memory_gb * GIB, firmwares=fields.pop("firmwares", ()))
     name = "h1" if node == NODE else node
     engine.run(ReportNode(node=node, name=name, facts=facts, **fields), node=node)
 

@@ -156,7 +156,7 @@ def record_cluster(log: LogRecorder) -> None:
     log.run(ReportNode(node=NODE, name="h1", facts=FACTS))
     log.run(ReportNode(node="n2", name="h2", facts=FACTS, reserve_bytes=GIB), node="n2")
     log.expect_refusal("not-your-row", ReportNode(node="n2", name="h2", facts=FACTS))
-    log.run(ReportNode(node=NODE, name="h1", facts=FACTS, has_lost_kvm=True))
+    log.run(ReportNode(node=NODE, name="h1", facts=FACTS, has_lost_kvm=True, drbd_version=9))
     log.run(ReportNode(node=NODE, name="h1", facts=FACTS, reserve_bytes=2 * GIB))
     log.expect_refusal("node-name-taken", ReportNode(node="n3", name="h1", facts=FACTS), node="n3")
     for release in ("0.0.9", __version__):

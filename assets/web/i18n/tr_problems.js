@@ -127,6 +127,7 @@ export default {
   "title.filter-unreadable": "Sunucunun paket filtresi okunamıyor",
   "title.firewall-failed": "Güvenlik duvarı etkin değil",
   "title.firewall-unsupported": "Sanal makinede güvenlik duvarı kullanılamaz",
+  "title.platform-differs": "Düğümün platformu sanal makinenin düğümününkinden farklı",
   "title.cpu-incompatible": "Düğümün işlemcisi veya QEMU sürümü sanal makineye uygun değil",
   "title.cpu-model-unknown": "İşlemci modelini hiçbir düğüm desteklemiyor",
   "title.hardware-error": "Sunucunun donanımı arızalandı",

@@ -38,6 +38,15 @@ def loaded_version() -> int:
     return _loaded_release()[0]
 
 
+async def installed_version() -> int:
+    """Return the major version of the module that the running kernel would load, or 0 if it has none."""
+    try:
+        major = (await run("modinfo", "--field", "version", "drbd")).out.partition(".")[0]
+    except HostError:
+        return 0
+    return int(major) if major in ("8", "9") else 0
+
+
 def require_safe_for_failover() -> None:
     """Raise HostError ``replica-unsupported`` if a failover must not rely on what the loaded module reports."""
     release = _loaded_release()

@@ -39,6 +39,10 @@ class DrbdReplicas:
                 return error.detail
         return problem
 
+    async def version(self) -> int:
+        """See ``Replicas``."""
+        return kernel_module.loaded_version() or await kernel_module.installed_version()
+
     async def observe(self) -> tuple[ObservedReplica, ...]:
         """See ``Replicas``."""
         return await self._observe()

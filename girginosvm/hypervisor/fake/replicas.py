@@ -40,6 +40,10 @@ class FakeReplicas:
         await self._state.apply_faults("replicas.problem")
         return str(self._state.section("replication").get("problem", ""))
 
+    async def version(self) -> int:
+        """Return what tests write to ``replication``, as ``version``."""
+        return int(self._state.section("replication").get("version", 0))
+
     async def observe(self) -> tuple[ObservedReplica, ...]:
         """See ``Replicas``."""
         await self._state.apply_faults("replicas.observe")

@@ -37,7 +37,7 @@ _MAX_DENIAL_CHARS: Final = 300
 # Refusals that show no fault: the cluster has no room now, or it cannot do this by its design.
 _REFUSALS: Final[dict[str, StepState]] = {
     **dict.fromkeys(("memory-short", "pool-full", "node-cordoned", "addresses-exhausted"), "postponed"),
-    **dict.fromkeys(("cpu-incompatible", "firmware-missing"), "left-out"),
+    **dict.fromkeys(("cpu-incompatible", "platform-differs", "firmware-missing"), "left-out"),
 }
 
 

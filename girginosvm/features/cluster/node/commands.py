@@ -37,7 +37,7 @@ from girginosvm.state.versions import since
     summary="Report the hardware and software of a node",
     audit="report the facts of node {name}",
     response=dict[str, str],
-    levels=(1, 2, 4),
+    levels=(1, 2, 4, 5),
 )
 class ReportNode(Command, frozen=True, kw_only=True):
     """Each node reports this for itself: at its start, after a change, and as a heartbeat."""
@@ -49,6 +49,7 @@ class ReportNode(Command, frozen=True, kw_only=True):
     sequence: ReportNumber = 0
     capabilities: Annotated[NodeCapabilities | None, field("NUMA nodes and settings for VDS plans.", since=2)] = None
     has_lost_kvm: Annotated[bool, field("KVM no longer works, and the node does not emulate VMs.", since=3)] = False
+    drbd_version: Annotated[int, field("Major version of DRBD; 0 if the host has none.", ge=0, le=99, since=4)] = 0
 
     def apply(self, tx: Tx) -> dict[str, str]:
         require_own_node(tx, self.node)
@@ -94,7 +95,14 @@ class ReportNode(Command, frozen=True, kw_only=True):
         if before is None or before.name != self.name:
             follow_place(tx, self.node, self.name, before.name if before else self.name)
         self._record_kvm(tx)
+        self._record_drbd(tx)
         return {"node": self.node}
+
+    @since(version=4)
+    def _record_drbd(self, tx: Tx) -> None:
+        tx.execute("DELETE FROM node_drbd WHERE node = ? AND version <> ?", (self.node, self.drbd_version))
+        if self.drbd_version:
+            tx.execute("INSERT OR IGNORE INTO node_drbd VALUES (?, ?)", (self.node, self.drbd_version))
 
     @since(version=3)
     def _record_kvm(self, tx: Tx) -> None:

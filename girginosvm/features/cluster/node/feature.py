@@ -54,6 +54,7 @@ MANIFEST: Final = Feature(
         Holding("node_away", node=Delete()),
         Holding("node_return", node=Delete(), restore=Delete()),
         Holding("node_without_kvm", node=Delete()),
+        Holding("node_drbd", node=Delete(), restore=Delete()),
         Holding("node_capability", node=Delete()),
         Holding("node_release", node=Keep()),  # goes with the member
     ),

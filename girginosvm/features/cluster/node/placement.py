@@ -40,6 +40,7 @@ FILTERS: Final = (
     "node-unheard",
     "rule-forbids",
     "foreign-twice",
+    "platform-differs",
     "firmware-missing",
     "cpu-incompatible",
     "network-unavailable",

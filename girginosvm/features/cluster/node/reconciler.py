@@ -75,6 +75,7 @@ class NodeReconciler:
             reserve_bytes=self._context.settings.reserve_memory_mb * MIB,
             capabilities=with_settings(await self._context.host.facts.capabilities(), self._context.settings),
             has_lost_kvm=kvm.is_lost,
+            drbd_version=await self._context.host.replicas.version(),
         )
         encoded = msgspec.msgpack.encode(report)
         if heartbeat_is_due or encoded != self._last_report:

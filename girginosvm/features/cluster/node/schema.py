@@ -112,4 +112,8 @@ CREATE TABLE node_place (name TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WI
     SchemaChange(
         13, "CREATE TABLE node_return (node TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n", level=5
     ),
+    # The major version of DRBD on each node that has it.
+    SchemaChange(
+        14, "CREATE TABLE node_drbd (node TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n", level=5
+    ),
 )

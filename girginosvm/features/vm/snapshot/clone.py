@@ -40,7 +40,7 @@ from girginosvm.features.vm.vm.capacity import require_space
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.options import VmOptions, get_options, options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of, nics_of
-from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
+from girginosvm.features.vm.vm.requirements import require_uefi, with_platform, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
@@ -225,6 +225,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         labels = NewVm(source.project, msgspec.json.decode(source.tags), get_options(tx, self.vm).plan)
         request = with_rules_for_new(tx, request, labels)
         request = with_processor(tx, request, processors.get_settings(tx, self.vm))
+        request = with_platform(tx, request, source.node)
         if not node:  # a clone that is still on its way does not count on its target yet
             awaited = frozenset(tx.column("SELECT target FROM clone_target ORDER BY vm"))
             request = within_location_of(tx, msgspec.structs.replace(request, avoided=awaited), self.vm)

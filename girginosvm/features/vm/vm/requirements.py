@@ -12,6 +12,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.capabilities import capabilities_by_node
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
+from girginosvm.features.cluster.node.platforms import nodes_unlike
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.allocation import Demand
@@ -50,6 +51,16 @@ def with_processor(
     return msgspec.structs.replace(
         request, excluded=request.excluded | processors.unsuitable_nodes(db, settings, guest)
     )
+
+
+def with_platform(
+    db: Reader | Tx, request: PlacementRequest, node: str, *, replicates: bool = False
+) -> PlacementRequest:
+    """Return the request with all nodes excluded whose platform is not that of the VM's node.
+
+    This reason replaces others, since no change of the VM removes it. ``replicates``: DRBD has to be the same, too.
+    """
+    return msgspec.structs.replace(request, excluded=request.excluded | nodes_unlike(db, node, replicates=replicates))
 
 
 def _missing_option(host: HostCapabilities, options: VmOptions) -> PlacementMessage | None:

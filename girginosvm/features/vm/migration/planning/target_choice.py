@@ -40,7 +40,7 @@ from girginosvm.features.vm.snapshot.service import snapshot_bytes
 from girginosvm.features.vm.vm.capacity import booked_size
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of, has_only_shared_disks
-from girginosvm.features.vm.vm.requirements import with_processor, with_requirements
+from girginosvm.features.vm.vm.requirements import with_platform, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -86,7 +86,9 @@ def placement_request(
         request = _sparing_group_copies(db, row, request)
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = needed_processor(db, row, ignores_features=ignores_features) if live else None
-    return with_processor(db, request, processors.get_settings(db, row.id), guest)
+    request = with_processor(db, request, processors.get_settings(db, row.id), guest)
+    replicates = purpose == "standby" and not any(disk.is_shared for disk in disks)
+    return with_platform(db, request, row.node, replicates=replicates)
 
 
 @since(level=5, before=lambda *_: False)

@@ -23,7 +23,7 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 # Neither waiting nor a repair of the former node ends these refusals. A VM keeps its way back during all others.
-_LASTING: Final = ("cpu-incompatible", "host-device-attached", "replica-elsewhere")
+_LASTING: Final = ("cpu-incompatible", "platform-differs", "host-device-attached", "replica-elsewhere")
 
 
 @since(level=5, before=lambda *_: False)

@@ -90,7 +90,7 @@ def test_each_filter_of_placement_is_an_obstacle_or_cannot_apply():
         "group-apart",
         "rule-forbids",
     }
-    settled_by_the_copy = {"elsewhere", "outside-location", "pool-unknown", "pool-full"}
+    settled_by_the_copy = {"elsewhere", "outside-location", "platform-differs", "pool-unknown", "pool-full"}
     only_in_recoveries = {"foreign-twice"}
     assert (
         set(FILTERS) == {code for code, _, _ in CHANGES} | tested_elsewhere | settled_by_the_copy | only_in_recoveries

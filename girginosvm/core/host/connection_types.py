@@ -60,3 +60,16 @@ class KernelTable(msgspec.Struct, frozen=True):
     size: int
     needed: int
     used: int | None = None
+
+
+class PortRange(msgspec.Struct, frozen=True):
+    """The ports from ``first`` to ``last`` of tcp or udp."""
+
+    protocol: str
+    first: int
+    last: int
+
+    def text(self, separator: str = "-") -> str:
+        """Return the range as firewalls write it, such as ``7789-7988/tcp``."""
+        last = f"{separator}{self.last}" if self.last != self.first else ""
+        return f"{self.first}{last}/{self.protocol}"

@@ -31,6 +31,7 @@ from girginosvm.daemon.diagnostics.host_facts import (
     separated_on_host,
     with_host_network,
 )
+from girginosvm.daemon.diagnostics.host_firewall_facts import host_firewall_facts
 from girginosvm.daemon.diagnostics.incident import Incidents
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
@@ -228,7 +229,11 @@ class Doctor:
             changed_settings=changed,
             settings_problem=refused,
         )
-        return found if is_routine else await self._with_slow_facts(found, expected)
+        if is_routine:
+            return found
+        address = next((row.api for row in snapshot.view.rows if row.id == self._context.node), "")
+        firewall = await host_firewall_facts(self._config, found.ports, is_alone=not apis, is_ipv6="[" in address)
+        return await self._with_slow_facts(msgspec.structs.replace(found, host_firewall=firewall), expected)
 
     async def _with_slow_facts(self, found: Facts, expected: Expected) -> Facts:
         """Add what a routine check leaves out."""

@@ -73,6 +73,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]] | Stored, ...]] = (
     node.check_kernel_tables,
     node.check_images,
     node.check_ports,
+    Stored(node.check_host_firewall, is_routine=False),
     Stored(node.check_operations, is_routine=False, judges_reports=True),
     Stored(check_restore, is_routine=False),
     Stored(check_second_sites, is_routine=False),

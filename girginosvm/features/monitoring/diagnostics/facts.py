@@ -10,7 +10,8 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.connection_types import KernelTable
+from girginosvm.core.host.connection_types import KernelTable, PortRange
+from girginosvm.core.host.platform import Platform
 from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.monitoring.diagnostics.responses import Quorum, State
@@ -96,6 +97,14 @@ class Port(msgspec.Struct, frozen=True):
     number: int
     purpose: str
     is_listening: bool
+
+
+class HostFirewall(msgspec.Struct, frozen=True, kw_only=True):
+    """What the rules of other programs than firewalld do to this node."""
+
+    dropped_ports: tuple[tuple[str, tuple[PortRange, ...]], ...] = ()  # each with its table
+    not_forwarding: tuple[str, ...] = ()  # tables
+    is_flushed: bool = False  # nftables.service runs, and its file deletes all tables
 
 
 class Releases(msgspec.Struct, frozen=True):
@@ -226,6 +235,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     missing_images: tuple[str, ...] = ()  # without their file on this node
     unknown_images: tuple[str, ...] = ()  # files that belong to no image of the cluster
     ports: tuple[Port, ...] = ()
+    host_firewall: HostFirewall | None = None
     isolation: Isolation | None = None
     releases: Releases | None = None
     token_weakness: str = ""  # what is wrong with the administrator token of the settings

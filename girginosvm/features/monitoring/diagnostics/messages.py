@@ -238,6 +238,11 @@ MESSAGES: Final = {
     "images.none": "no images on this node",
     "ports.deaf": "closed: {ports}",
     "ports.ok": "open: {ports}",
+    "ports.dropped": "the host's firewall ({table}) drops new connections to these ports: {ports}",
+    "ports.no-forwarding": "the host's firewall ({table}) forwards no packets, so VMs in these networks reach nothing "
+    "outside of this host: {names}",
+    "ports.flushed": "nftables.service deletes all rules of this host when it is reloaded or restarted; VMs are then "
+    "unfiltered until the node has written its rules again",
     "operations.late": "{count} running for more than {limit} minutes; the oldest is {kind} of {name}, running for "
     "{minutes} minutes: {why}",
     "operations.ok": "{count} running, and none is taking unusually long",
@@ -378,6 +383,10 @@ ADVICE: Final = {
     "images.unknown": "girginosvm vm list --foreign shows VMs that may need them; delete the files if none does",
     "images": "girginosvm image list; to download it again: girginosvm image delete NAME; girginosvm image pull NAME",
     "ports": "ss -ltnp 'sport = :{port}'",
+    "ports.open": "accept them in that firewall; with ufw: {command}",
+    "ports.forward": "accept packets from and to the bridges of these networks; with ufw: ufw default allow routed",
+    "ports.flushed": "in /etc/nftables.conf, replace `flush ruleset` with `destroy table inet filter`, or with such a "
+    "line for each of your tables; afterwards only reload that service",
     "operations": "girginosvm operation show {id}",
     "nodes": "girginosvm status --incident; girginosvm node list; on these nodes: systemctl status girginosvm",
     "releases": "girginosvm status; upgrade the older nodes",

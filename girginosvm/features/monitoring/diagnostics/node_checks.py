@@ -342,6 +342,29 @@ def check_ports(facts: Facts) -> list[Check]:
     return [check_result("ports", "ok", "ports.ok", ports=names)] if facts.ports else []
 
 
+def check_host_firewall(situation: Situation) -> list[Check]:
+    """No firewall of the host drops the packets of this node or of its VMs, or deletes its rules."""
+    firewall = situation.facts.host_firewall
+    if firewall is None:
+        return []
+    results = []
+    for table, ranges in firewall.dropped_ports:
+        ports = ", ".join(each.text() for each in ranges)
+        command = "; ".join(f"ufw allow {each.text(':')}" for each in ranges)
+        results.append(
+            check_result("ports", "warn", "ports.dropped", "ports.open", table=table, ports=ports, command=command)
+        )
+    for table in firewall.not_forwarding:
+        networks = (each for each in all_networks(situation.db) if each.node in ("", situation.node))
+        if names := ", ".join(each.name for each in networks if each.kind != "bridge" and each.gateway + each.gateway6):
+            results.append(
+                check_result("ports", "warn", "ports.no-forwarding", "ports.forward", table=table, names=names)
+            )
+    if firewall.is_flushed:
+        results.append(check_result("ports", "warn", "ports.flushed", "ports.flushed"))
+    return results
+
+
 def check_operations(situation: Situation) -> list[Check]:
     """No operation has been running for suspiciously long."""
     # A drill that compares disks takes hours, and nothing waits for it.

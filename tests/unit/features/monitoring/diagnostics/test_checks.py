@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from girginosvm.cli import command_table, commands
-from girginosvm.core.host.connection_types import KernelTable
+from girginosvm.core.host.connection_types import KernelTable, PortRange
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.backup.destination import key_state
@@ -172,6 +172,10 @@ def hypervisor(**changes: Any) -> Changes:
     return {"hypervisor": msgspec.structs.replace(HYPERVISOR, **changes)}
 
 
+def firewall(**changes: Any) -> Changes:
+    return {"host_firewall": facts.HostFirewall(**changes)}
+
+
 def replication(**changes: Any) -> Changes:
     return {"replication": msgspec.structs.replace(facts.Replication(), **changes)}
 
@@ -202,6 +206,8 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"guest_storage": facts.GuestStorage((("/srv/vms", ("n2", "n3")),))}, "pool", "warn", "/srv/vms, too: n2, n3"),
     ({"guest_storage": facts.GuestStorage(lacks_rule=True)}, "pool", "warn", "udev rule"),
     ({"guest_storage": facts.GuestStorage(holders=(("md127", "a"), ("md127", "b")))}, "pool", "warn", "a: md127"),
+    (firewall(dropped_ports=(("ufw", (PortRange("tcp", 7789, 7988),)),)), "ports", "warn", "ports: 7789-7988/tcp"),
+    (firewall(is_flushed=True), "ports", "warn", "nftables.service deletes all rules"),
     ({"agent_error": "no agent answers"}, "agent", "fail", "no agent answers"),
     (no_quorum("quorum.notice", "it was removed"), "raft", "fail", "removed"),
     (

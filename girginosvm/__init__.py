@@ -1,3 +1,3 @@
-"""Virtual machines that stay alive, on plain AlmaLinux hosts, without anything else."""
+"""Virtual machines that stay alive, on plain AlmaLinux or Debian hosts, without anything else."""
 
 __version__ = "0.5.0"

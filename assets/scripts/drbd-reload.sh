@@ -17,7 +17,7 @@ dry_run=''
 module=drbd_transport_tcp
 modinfo $module >/dev/null 2>&1 || module=drbd
 modinfo $module >/dev/null 2>&1 ||
-    fail 10 "DRBD is not installed for the running kernel $(uname -r). Run: dnf install drbd9x-utils kmod-drbd9x"
+    fail 10 "DRBD is not installed for the running kernel $(uname -r). See: girginosvm explain drbd-unavailable"
 
 # Sets $loaded, with each module before the one that it needs, and $resources. Ends the script if one is in use.
 examine() {

@@ -4292,7 +4292,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/installations',
         'kind': 'command',
         'summary': 'Install girginosvm on a new host over SSH, and add it to the cluster',
-        'doc': 'The host needs AlmaLinux 10, an SSH server, and a connection to the connected node. If an installation was interrupted, run the command again: it continues.',
+        'doc': 'The host needs AlmaLinux 10 or Debian 13, an SSH server, and a connection to the connected node. If an installation was interrupted, run the command again: it continues.',
         'positionals': ['address'],
         'examples': [
             'girginosvm node install 192.0.2.12',

@@ -162,6 +162,9 @@ NONDETERMINISTIC_MODULES = {
     "girginosvm.raft",
     "girginosvm.core.clock",
     "girginosvm.core.settings",
+    "girginosvm.core.host.platform.host_platform",
+    "girginosvm.core.host.platform.host_names",
+    "girginosvm.core.storage.shared.key_not_stored",  # it names the services of this host
 }
 # Functions whose result depends on the order of their argument.
 ORDER_DEPENDENT_FUNCTIONS = {"list", "tuple", "enumerate", "iter", "next", "map", "zip", "join", "encode"}

@@ -47,6 +47,7 @@ PROGRAMS = (
     "ss",
     "virsh",
     "dnf",
+    "apt",
     "timedatectl",
     "restorecon",
     "semanage",
@@ -107,7 +108,7 @@ def test_failed_checks_have_advice() -> None:
     computed = {"center", "center.renewed", *(f"certificate.{kind}" for kind in ("ca", "server"))} | {
         code for code in diagnostics.ADVICE if code.startswith("machines.")
     }
-    assert set(diagnostics.ADVICE) - constants - computed == set()
+    assert {code.removesuffix(".debian") for code in diagnostics.ADVICE} - constants - computed == set()
 
 
 MESSAGE_SOURCES = (

@@ -190,6 +190,9 @@ def test_problem_page_format(code: str) -> None:
             "chmod",
             "timedatectl",
             "dnf",
+            "apt",
+            "nmcli",
+            "mv",
         }, line
         if program == "girginosvm" and rest != ["--help"] and rest != ["--version"]:
             assert is_valid_command(rest), line

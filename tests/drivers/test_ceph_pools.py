@@ -187,7 +187,7 @@ async def test_wrong_settings_give_their_cause_and_change_nothing(ceph_nodes, ce
 
 def test_missing_library_names_its_package(monkeypatch):
     monkeypatch.setitem(librados._LIBRARIES, "absent", "libabsent.so.1")
-    with pytest.raises(HostError, match=r"libabsent.*dnf install librbd1"):
+    with pytest.raises(HostError, match=r"libabsent.*apt install librbd1 qemu-block-extra"):
         librados.library("absent")
 
 

@@ -198,7 +198,7 @@ def test_a_missing_program_is_refused_with_its_package(backups, monkeypatch):
     monkeypatch.setenv("PATH", "/nonexistent")
     with pytest.raises(HostError) as refusal:
         program.check(backups.store, PASSWORD)
-    assert (refusal.value.code, refusal.value.hint) == ("program-missing", "dnf install restic")
+    assert (refusal.value.code, refusal.value.hint) == ("program-missing", "apt install restic")
 
 
 def test_the_jobs_replace_a_key_file_prune_and_report_a_lost_repository(backups, tmp_path):

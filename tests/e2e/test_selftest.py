@@ -150,7 +150,7 @@ def test_stopped_libvirt_fails_the_first_step(node: LabNode) -> None:
         node.host.start_libvirtd()
     assert code == 1, lines
     assert lines[-1].startswith("step libvirt failed: "), lines
-    assert "virtqemud.socket" in lines[-1]
+    assert "libvirtd.socket" in lines[-1]
 
 
 @pytest.mark.soak

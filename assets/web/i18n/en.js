@@ -1104,7 +1104,7 @@ export default {
   "token.join.over": "The token has expired. Create a new one.",
   "install.title": "Add a node",
   "install.short": "Add a node",
-  "install.say": "This node connects to a new AlmaLinux 10 host over SSH, installs girginosvm there, and adds it to the cluster.",
+  "install.say": "This node connects to a new host with AlmaLinux 10 or Debian 13 over SSH, installs girginosvm there, and adds it to the cluster.",
   "install.token": "Create a join token instead…",
   "install.first": "First, you compare the host key.",
   "install.look": "Show host key",

@@ -58,7 +58,7 @@ export default {
   "provider.redirect": "Redirect URI:",
   "provider.needs-center": "OpenID Connect works once the cluster has a center.",
   "provider.about.oidc": "At the provider, register a client for the authorization code flow. Its redirect URI is the center's public URL, followed by /sign-in-NAME.",
-  "provider.about.ldap": "Users sign in with their name and password in the directory, such as Active Directory. Each node needs the package openldap-clients.",
+  "provider.about.ldap": "Users sign in with their name and password in the directory, such as Active Directory. Each node needs the package openldap-clients (AlmaLinux) or ldap-utils (Debian).",
   "provider.works": "{name} works from node {node}.",
   "provider.groups": "Groups",
   "provider.uncounted": "Primary group, not counted",

@@ -1104,7 +1104,7 @@ export default {
   "token.join.over": "Token'ın süresi doldu. Yenisini oluşturun.",
   "install.title": "Düğüm ekle",
   "install.short": "Düğüm ekle",
-  "install.say": "Bu düğüm yeni bir AlmaLinux 10 sunucusuna SSH ile bağlanır, girginosvm'i kurar ve sunucuyu kümeye ekler.",
+  "install.say": "Bu düğüm yeni bir AlmaLinux 10 ya da Debian 13 sunucusuna SSH ile bağlanır, girginosvm'i kurar ve sunucuyu kümeye ekler.",
   "install.token": "Bunun yerine katılım token'ı oluştur…",
   "install.first": "Önce sunucu anahtarını karşılaştırırsınız.",
   "install.look": "Sunucu anahtarını göster",

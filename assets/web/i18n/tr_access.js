@@ -58,7 +58,7 @@ export default {
   "provider.redirect": "Redirect URI:",
   "provider.needs-center": "OpenID Connect, kümenin bir merkezi olduğunda çalışır.",
   "provider.about.oidc": "Sağlayıcıda authorization code akışı için bir istemci kaydedin. Redirect URI, merkezin genel URL'sinin sonuna /sign-in-İSİM eklenerek oluşur.",
-  "provider.about.ldap": "Kullanıcılar dizindeki (örneğin Active Directory) adları ve parolalarıyla oturum açar. Her düğümde openldap-clients paketi gerekir.",
+  "provider.about.ldap": "Kullanıcılar dizindeki (örneğin Active Directory) adları ve parolalarıyla oturum açar. Her düğümde openldap-clients (AlmaLinux) ya da ldap-utils (Debian) paketi gerekir.",
   "provider.works": "{name}, {node} düğümünden çalışıyor.",
   "provider.groups": "Gruplar",
   "provider.uncounted": "Sayılmayan birincil grup",

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.texts.phrases import phrase
 
 Write = Callable[[bytes], None]
@@ -61,7 +62,8 @@ class Guestfs:
             self._library = ctypes.CDLL(_LIBRARY)
         except OSError:
             detail = phrase("the program {program} is not installed", program="libguestfs")
-            raise HostError("program-missing", detail, hint="dnf install libguestfs libguestfs-appliance") from None
+            names = host_names()
+            raise HostError("program-missing", detail, hint=names.install(names.libguestfs)) from None
         self._free = ctypes.CDLL(None).free
         self._library.guestfs_create_flags.restype = c_void_p
         self._handle = c_void_p(self._library.guestfs_create_flags(_NO_ENVIRONMENT_NO_EXIT_HANDLER))

@@ -22,6 +22,7 @@ from girginosvm.backup.restic import errors, locks
 from girginosvm.backup.restic.repository import Repository
 from girginosvm.core.backup.destinations import Store
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.texts.phrases import phrase
 
 _MAX_UNUSED: Final = "20%"  # with its default of 5%, restic rewrites several times as much as it frees
@@ -149,4 +150,4 @@ def _find_restic() -> str:
 
 def _not_installed(program: str, package: str) -> HostError:
     detail = phrase("the program {program} is not installed", program=program)
-    return HostError("program-missing", detail, hint=f"dnf install {package}")
+    return HostError("program-missing", detail, hint=host_names().install(package))

@@ -23,6 +23,7 @@ from girginosvm.backup.stores.rclone_settings import rclone_settings, server_of
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names, host_platform
 from girginosvm.core.texts.phrases import phrase
 
 USER: Final = "girginosvm"
@@ -73,7 +74,10 @@ class RcloneServer:
             settings.variables["RCLONE_CACHE_OBJECTS"] = "false"
         if spec.at_ms and self._version() < _READS_OLD_VERSIONS:  # 1.60 lists the old files, but reads the present ones
             detail = phrase("reading a bucket as it was needs rclone {version} or newer", version="1.63")
-            raise HostError("program-missing", detail, hint="dnf upgrade rclone")
+            newer = phrase("Debian 13 has rclone 1.60; install the package from rclone.org on each node")
+            raise HostError(
+                "program-missing", detail, hint=newer if host_platform() == "debian" else "dnf upgrade rclone"
+            )
         self.remote = settings.remote
         self.password = secrets.token_urlsafe(32)
         self._ports: dict[str, int] = {}
@@ -188,7 +192,7 @@ def _find_rclone() -> str:
     if program := shutil.which("rclone"):
         return program
     detail = phrase("the program {program} is not installed", program="rclone")
-    raise HostError("program-missing", detail, hint="dnf install rclone")
+    raise HostError("program-missing", detail, hint=host_names().install("rclone"))
 
 
 def resolve_server(host: str) -> list[str]:

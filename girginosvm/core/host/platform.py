@@ -38,6 +38,7 @@ class Names(NamedTuple):
     network_manager: str
     drbd: str
     drbd_source: str  # follows the command, if the packages are not those of the distribution
+    drbd_9_upgrade: str
 
     def install(self, packages: str) -> str:
         """Return the command that installs these packages."""
@@ -65,6 +66,7 @@ NAMES: Final[dict[Platform, Names]] = {
         network_manager="NetworkManager",
         drbd="drbd9x-utils kmod-drbd9x",
         drbd_source=" (from ELRepo)",
+        drbd_9_upgrade="dnf upgrade kmod-drbd9x",
     ),
     "debian": Names(
         title="Debian",
@@ -86,6 +88,7 @@ NAMES: Final[dict[Platform, Names]] = {
         network_manager="network-manager",
         drbd="drbd-utils linux-image-amd64",  # the kernels for clouds have no DRBD
         drbd_source="",
+        drbd_9_upgrade="apt install drbd-dkms",  # from LINBIT
     ),
 }
 # The beginnings of ``PRETTY_NAME`` in os-release(5).

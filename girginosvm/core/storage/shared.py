@@ -8,6 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.storage.ceph_redundancy import Redundancy
 from girginosvm.core.texts.phrases import phrase
 
@@ -37,10 +38,12 @@ def cannot_open_in_full_pool(path: str) -> HostError:
 
 def key_not_stored(reason: str) -> HostError:
     """Return the problem of a host whose libvirt does not take the key of a pool on Ceph."""
+    names = host_names()
     detail = phrase(
-        "no VM of this pool can start on this node: {reason}; install libvirt-daemon-driver-secret, and run: "
-        "systemctl restart virtsecretd.socket virtsecretd",
+        "no VM of this pool can start on this node: {reason}; install {package}, and run: systemctl restart {units}",
         reason=reason,
+        package=names.secret_driver,
+        units=names.secret_services,
     )
     return HostError("pool-unsuitable", detail)
 

@@ -15,6 +15,7 @@ from girginosvm.core import access
 from girginosvm.core.access import Role
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Problem, Unauthenticated
+from girginosvm.core.host.platform import host_platform
 from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.settings import Settings
 from girginosvm.core.texts.phrases import phrase
@@ -204,6 +205,7 @@ class Doctor:
         host = None if quorum.quorum or is_routine else await self._own_host.view()
         found = msgspec.structs.replace(
             on_host,
+            platform=host_platform(),
             quorum=quorum,
             host=host,
             removed_notice=removed_notice,

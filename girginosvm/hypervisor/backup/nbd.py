@@ -11,6 +11,7 @@ from ctypes import POINTER, c_bool, c_char_p, c_int, c_int64, c_size_t, c_uint32
 from typing import Any, Final, Self
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
 
@@ -55,7 +56,11 @@ def load_library() -> ctypes.CDLL:
         library = ctypes.CDLL("libnbd.so.0")
     except OSError as error:
         raise HostError(
-            "program-missing", phrase("backups and conversions of disks need libnbd; install the package libnbd")
+            "program-missing",
+            phrase(
+                "backups and conversions of disks need libnbd; install the package {package}",
+                package=host_names().libnbd,
+            ),
         ) from error
     for name, (result, *arguments) in _FUNCTIONS.items():
         function = getattr(library, name)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from girginosvm.core.backup.disks import ByteRange
 from girginosvm.core.backup.restores import TargetDisk
 from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.storage.sources import is_rbd
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.backup.direct_writer import DirectWriter
@@ -65,7 +66,10 @@ def _open_with_qemu(disk: TargetDisk) -> Iterator[Write]:
 @contextlib.contextmanager
 def _connect_to_qemu(disk: TargetDisk) -> Iterator[NbdConnection]:
     if not qemu_nbd.is_installed():
-        raise HostError("program-missing", phrase("a restore needs qemu-nbd; install the package qemu-img"))
+        raise HostError(
+            "program-missing",
+            phrase("a restore needs qemu-nbd; install the package {package}", package=host_names().qemu_img),
+        )
     with NbdConnection() as connection:
         qemu_nbd.connect_for_writing(connection, disk.path, disk.format)
         _require_size(disk, connection.size_bytes())

@@ -14,6 +14,7 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.host.platform import host_platform
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.system.child_process import adopt_orphans, descendants
 from girginosvm.core.system.disk_space import require_space
@@ -110,6 +111,11 @@ def _outcome(result: ProcessResult) -> DriverResult:
         return failure("".join(filter(str.isprintable, reason[:400])))
     if "This guest has virtio drivers installed" in text:
         return DriverResult(has_virtio_disk=True, has_virtio_nic="no virtio network driver" not in text)
+    if "version of Windows" in text and host_platform() == "debian":  # which has no package of them
+        path = "/usr/share/virtio-win/virtio-win.iso"
+        return DriverResult(
+            reason=phrase("the node has no drivers for this Windows; copy their ISO image to {path}", path=path)
+        )
     if "version of Windows" in text:
         return DriverResult(reason=phrase("the node has no drivers for this Windows; install the package virtio-win"))
     return DriverResult(reason=phrase("virt-v2v has found no virtio drivers for this guest"))

@@ -9,20 +9,25 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names, host_platform
 from girginosvm.hypervisor.packages.kernels import way_back
 from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run
 
 _PROGRAMS: Final = ("drbdadm", "drbdsetup", "drbdmeta")
 _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
-_PACKAGES: Final = "dnf install drbd9x-utils kmod-drbd9x (from ELRepo)"
 _MODULES: Final = Path("/lib/modules")
 _STATUS: Final = Path("/proc/drbd")
 _TRANSPORT: Final = Path("/sys/module/drbd_transport_tcp")
-# The RPM has the same ones in girginosvm.modprobe, with their reasons. A module ignores an option that it lacks.
+# The packages have the same ones in girginosvm.modprobe, with their reasons. A module ignores an option that it lacks.
 MODULE_OPTIONS: Final = ("usermode_helper=disabled", "max_parallel_resyncs=2")
 # By minor version of DRBD 9. Earlier releases can call two copies equal that differ.
 _FIRST_SAFE_RELEASES: Final = {2: (9, 2, 19), 3: (9, 3, 3)}
+
+
+def _install_command() -> str:
+    names = host_names()
+    return names.install(names.drbd) + names.drbd_source
 
 
 def _loaded_release() -> tuple[int, ...]:
@@ -54,7 +59,7 @@ def require_safe_for_failover() -> None:
         raise HostError(
             "replica-unsupported",
             f"no automatic failover with DRBD {'.'.join(map(str, release))}, whose copies can differ unnoticed; "
-            "it needs 9.2.19 or 9.3.3. Run: dnf upgrade kmod-drbd9x, and restart the host",
+            f"it needs 9.2.19 or 9.3.3. Run: {host_names().drbd_9_upgrade}, and restart the host",
         )
 
 
@@ -81,7 +86,9 @@ async def _modprobe(module: str, *options: str) -> None:
 def _explain_refusal(message: str) -> str:
     """Return why the kernel did not take a module, and what to do, from the message of modprobe(8)."""
     if "not permitted" in message:  # systemd does not allow it to our service
-        return "the DRBD module is not loaded. Run: modprobe drbd_transport_tcp; systemctl restart girginosvm"
+        return f"the DRBD module is not loaded. Run: modprobe {host_names().drbd_module}; systemctl restart girginosvm"
+    if host_platform() == "debian":  # its module is a part of the kernel's package, and is signed with it
+        return f"the kernel does not load its DRBD module, as after an update. Restart the host. ({message})"
     if "Key was rejected" in message or "Required key" in message:
         return (
             "Secure Boot refuses the DRBD module, because its signing key is not enrolled. Run: mokutil --import "
@@ -97,7 +104,7 @@ async def find_problem() -> str:
     """Return why this host cannot use DRBD and what to do, or an empty text. Loads nothing."""
     missing = [program for program in _PROGRAMS if not shutil.which(program, path=_PATH)]
     if missing:
-        return f"{missing[0]} is not installed. Run: {_PACKAGES}"
+        return f"{missing[0]} is not installed. Run: {_install_command()}"
     if loaded_version():
         return ""
     return await find_module_problem(Path("/proc/sys/kernel/osrelease").read_text(encoding="ascii").strip())
@@ -114,7 +121,7 @@ async def find_module_problem(kernel: str) -> str:
     if built_for != kernel and "/weak-updates/" not in files.out:
         return (
             f"the DRBD module was built for the kernel {built_for or 'of another version'} and does not fit {kernel}. "
-            f"Run: {_PACKAGES}"
+            f"Run: {_install_command()}"
         )
     return ""
 
@@ -125,7 +132,7 @@ def describe_missing_module(kernel: str, others: Collection[str]) -> str:
     if version_key(oldest) > version_key(kernel):
         return way_back(kernel, oldest)
     found = f", only for {', '.join(sorted(others))}" if others else ""
-    return f"the DRBD module is not installed for the kernel {kernel}{found}. Run: {_PACKAGES}"
+    return f"the DRBD module is not installed for the kernel {kernel}{found}. Run: {_install_command()}"
 
 
 def _kernels_with_packaged_module() -> set[str]:

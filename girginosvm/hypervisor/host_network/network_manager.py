@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.host_network.bus import MANAGER, NO_OBJECT, SETTINGS, call, properties
@@ -46,7 +47,10 @@ async def require_running() -> None:
         raise HostError(
             "interface-unmanaged",
             phrase("NetworkManager does not answer"),
-            hint=phrase("install and start the package NetworkManager, or use the host's own tools"),
+            hint=phrase(
+                "use the host's own tools, or switch to the package {package}: girginosvm explain interface-unmanaged",
+                package=host_names().network_manager,
+            ),
         ) from error
 
 

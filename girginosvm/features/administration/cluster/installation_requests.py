@@ -56,8 +56,8 @@ class ShowHostKey(AgentRequest, frozen=True, kw_only=True):
     ),
 )
 class InstallNode(AgentRequest, frozen=True, kw_only=True):
-    """The host needs AlmaLinux 10, an SSH server, and a connection to the connected node. If an installation was
-    interrupted, run the command again: it continues."""
+    """The host needs AlmaLinux 10 or Debian 13, an SSH server, and a connection to the connected node. If an
+    installation was interrupted, run the command again: it continues."""
 
     address: Address
     host_key: Annotated[

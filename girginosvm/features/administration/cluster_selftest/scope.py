@@ -17,6 +17,8 @@ ALL_STEPS: Final[Steps] = frozenset(get_args(StepKind))
 _LINKS: Final[Steps] = frozenset({"ports", "mtu"})
 _BACKUPS: Final[Steps] = frozenset({"backup", "restore"})
 _REPLICAS: Final[Steps] = frozenset({"replication", "handover"})
+_STORAGE: Final[Steps] = _REPLICAS | _BACKUPS | {"flush", "snapshot", "migration", "resize"}
+_NETWORK: Final[Steps] = _LINKS | _REPLICAS | {"network", "migration"}
 # The other steps need these: they check the node, make and delete the VMs, and list the denials.
 _BASIC: Final[Steps] = frozenset({"node", "create", "delete", "selinux"})
 _BY_PACKAGES: Final[dict[str, Steps]] = {
@@ -24,15 +26,18 @@ _BY_PACKAGES: Final[dict[str, Steps]] = {
     "amd-ucode-firmware glibc systemd systemd-udev selinux-policy*": ALL_STEPS,
     "qemu* libvirt* python3-libvirt seabios* seavgabios* ipxe*": ALL_STEPS - _LINKS,
     "*drbd*": _REPLICAS,
-    "lvm2* device-mapper* xfsprogs e2fsprogs nfs-utils ceph* librados* librbd*": (
-        _REPLICAS | _BACKUPS | {"flush", "snapshot", "migration", "resize"}
-    ),
-    "NetworkManager* firewalld* nftables iptables* iproute* dnsmasq wireguard*": (
-        _LINKS | _REPLICAS | {"network", "migration"}
-    ),
+    "lvm2* device-mapper* xfsprogs e2fsprogs nfs-utils ceph* librados* librbd*": _STORAGE,
+    "NetworkManager* firewalld* nftables iptables* iproute* dnsmasq wireguard*": _NETWORK,
     "edk2* swtpm* libtpms": frozenset({"uefi"}),
     "restic rclone libnbd nbdkit* openssh* ca-certificates": _BACKUPS,
     "openssl* gnutls": _BACKUPS | {"console", "migration"},
+    # Debian's names, where they differ.
+    "linux-image-* firmware-* *-microcode libc6 udev apparmor* libapparmor*": ALL_STEPS,
+    "dmsetup dmeventd libdevmapper* thin-provisioning-tools nfs-common": _STORAGE,
+    "network-manager ifupdown* bridge-utils ufw libnftables* libnftnl* dnsmasq-base": _NETWORK,
+    "ovmf* libtpms0": frozenset({"uefi"}),
+    "libnbd0 libnbd-bin": _BACKUPS,
+    "libssl* libgnutls*": _BACKUPS | {"console", "migration"},
 }
 _BY_VERSION: Final[dict[str, Steps]] = {"qemu": ALL_STEPS - _LINKS, "libvirt": ALL_STEPS - _LINKS}
 

@@ -241,7 +241,7 @@ class _Layout:
             if vlan.parent == name:
                 raise refusal(
                     phrase("the host's VLAN {vlan} is on {name}, and would be lost", vlan=vlan.name, name=name),
-                    phrase("change it on the host's console; nmcli device shows its state"),
+                    phrase("change it on the host's console"),
                 )
 
     def _vlans(self) -> list[NetworkDevice]:

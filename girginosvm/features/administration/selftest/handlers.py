@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.features.administration.selftest import services
@@ -30,7 +31,6 @@ from girginosvm.hypervisor.host_stats import file_systems
 MIN_MEMORY_BYTES: Final = 512 * MIB
 MIN_DISK_BYTES: Final = 256 * MIB
 _STEP_TIMEOUT_S: Final = 150  # longer than the drivers wait for the start of a VM
-_LIBVIRT_LOG: Final = "journalctl -u virtqemud -u libvirtd"
 _Outcome = tuple[StepState, str]
 
 
@@ -57,19 +57,20 @@ class _Selftest:
 
     async def run(self) -> list[SelftestStep]:
         """Run the steps until one does not succeed, then delete the VM."""
-        pool = self._vm.pool
+        pool, names = self._vm.pool, host_names()
+        libvirt_log = f"journalctl -u {names.libvirt_daemon}"
         steps = (
-            ("libvirt", self._libvirt, "systemctl enable --now virtqemud.socket virtlogd.socket (Debian: libvirtd)"),
+            ("libvirt", self._libvirt, f"systemctl enable --now {names.libvirt_sockets}"),
             ("resources", self._resources, "free some memory or disk space, then run the test again"),
             ("KVM", self._kvm, "ls -l /dev/kvm; once KVM works: systemctl restart girginosvm"),
             ("filter", self._filter, "check that nft works: nft list ruleset; then run girginosvm doctor"),
             ("disks", self._disks, f"check the directory and its file system: ls -ldZ {pool}; df -h {pool}"),
             ("bridge", self._bridge, "check that the kernel has bridges: modprobe bridge"),
-            ("start", self._start, f"see {_LIBVIRT_LOG}; QEMU's user must reach the pool: namei -l {pool}"),
-            ("guest", self._guest, f"see dmesg and {_LIBVIRT_LOG}"),
+            ("start", self._start, f"see {libvirt_log}; QEMU's user must reach the pool: namei -l {pool}"),
+            ("guest", self._guest, f"see dmesg and {libvirt_log}"),
             ("vhost-net", self._vhost, "modprobe vhost_net; ls -l /dev/vhost-net"),
-            ("snapshot", self._snapshot, f"see {_LIBVIRT_LOG}"),
-            ("revert", self._revert, f"see {_LIBVIRT_LOG}"),
+            ("snapshot", self._snapshot, f"see {libvirt_log}"),
+            ("revert", self._revert, f"see {libvirt_log}"),
             ("worker", partial(services.try_worker, self._context), _service_advice("worker@*", "worker.socket")),
             ("disk scan", partial(services.try_disk_scan, self._context), _service_advice("disks@*", "disks.socket")),
             ("updates", partial(services.try_update_service, self._context), _service_advice("update", "update.path")),

@@ -13,6 +13,7 @@ from girginosvm.features.monitoring.diagnostics.center_backup_checks import chec
 from girginosvm.features.monitoring.diagnostics.comparison_checks import check_comparison
 from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.file_checks import check_files
+from girginosvm.features.monitoring.diagnostics.messages import for_platform
 from girginosvm.features.monitoring.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.monitoring.diagnostics.pool_checks import check_guest_storage, check_shared_pools
 from girginosvm.features.monitoring.diagnostics.probe_checks import check_probes
@@ -110,6 +111,7 @@ def run_checks(found: Situation | Facts) -> list[Check]:
                     results.append(result)
     if unknown:
         results.append(cluster.unknown_results(unknown))
+    results = [for_platform(result, facts.platform) for result in results]
     return sorted(results, key=lambda result: _SEVERITY[result.state])
 
 

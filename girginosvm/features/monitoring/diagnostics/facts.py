@@ -198,6 +198,7 @@ class FileCheck(msgspec.Struct, frozen=True):
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """What the host and Raft say on one node. A check reads the database itself, from a ``Situation``."""
 
+    platform: Platform = "almalinux"
     agent_error: str = ""  # why the agent does not answer
     raft_error: str = ""  # the same of the Raft process, when the agent cannot report it
     quorum: Quorum | None = None

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host.platform import NAMES, Platform
 from girginosvm.core.texts.messages import Message, format_value
 from girginosvm.features.monitoring.diagnostics.responses import Check, State
 
@@ -270,7 +271,9 @@ MESSAGES: Final = {
     "settings.ok": "unchanged since the service started",
 }
 
-# Mostly commands, so that little has to be translated.
+_DEBIAN: Final = NAMES["debian"]
+# Mostly commands, so that little has to be translated. A released text keeps its wording, since the result of
+# `alert acknowledge` stores it. A code that ends with a platform replaces the one without it there.
 ADVICE: Final = {
     "center-backup": "make a backup now, which shows the reason if it fails: girginosvm cluster backup run",
     "agent": "systemctl status girginosvm girginosvm-raft; journalctl -u girginosvm -u girginosvm-raft",
@@ -318,6 +321,12 @@ ADVICE: Final = {
     "clock.log": "timedatectl",
     "libvirt": "systemctl enable --now virtqemud.socket virtlogd.socket; on Debian: systemctl enable --now libvirtd",
     "libvirt.qemu": "dnf install qemu-kvm",
+    "clock.debian": f"timedatectl on both nodes; on the wrong one: systemctl restart {_DEBIAN.time_service}",
+    "libvirt.debian": f"systemctl enable --now {_DEBIAN.libvirt_sockets}",
+    "libvirt.qemu.debian": _DEBIAN.install(_DEBIAN.qemu),
+    "shutdown.other.debian": f"set ON_SHUTDOWN=shutdown and ON_BOOT=ignore in {_DEBIAN.libvirt_guests_settings}",
+    "pool.no-rule.debian": "apt reinstall girginosvm; without the package, copy packaging/rpm/12-girginosvm.rules to "
+    "/etc/udev/rules.d",
     "libvirt.tcg": "ls -l /dev/kvm; grep -c -E 'vmx|svm' /proc/cpuinfo",
     "libvirt.kvm-lost": "girginosvm explain kvm-lost",
     "shutdown.start": "systemctl start girginosvm-guests",
@@ -424,6 +433,14 @@ def check_result(
     """The result of a check, with its message and advice. ``values``: for both texts."""
     next_step = _format_text(ADVICE[advice], values) if advice else ""
     return Check(check, state, _format_text(MESSAGES[code], values), next_step, code, advice, values)
+
+
+def for_platform(check: Check, platform: Platform) -> Check:
+    """Return a result with the advice for this platform."""
+    code = f"{check.advice}.{platform}"
+    if code not in ADVICE:
+        return check
+    return msgspec.structs.replace(check, next=_format_text(ADVICE[code], check.values), advice=code)
 
 
 def _format_text(text: str, values: Mapping[str, str | int | list[Message]]) -> str:

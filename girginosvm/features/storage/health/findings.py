@@ -95,7 +95,7 @@ RULES: Final = {
     "smartctl-missing": Rule(
         "unknown",
         phrase("SMART cannot be read without the package smartmontools"),
-        phrase("run on the node: dnf install smartmontools"),
+        phrase("install the package smartmontools on the node"),
     ),
     "smart-unreadable": Rule("unknown", phrase("smartctl cannot read the disk"), _ASK_DISK),
     "smart-unsupported": Rule(

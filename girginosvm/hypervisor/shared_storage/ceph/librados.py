@@ -17,6 +17,7 @@ from ctypes import byref, c_char_p, c_int, c_size_t, c_uint64, c_void_p
 from typing import Any, Final, NamedTuple
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.texts.phrases import phrase
 
 _LIBRARIES: Final = {"rados": "librados.so.2", "rbd": "librbd.so.1"}
@@ -29,9 +30,11 @@ def library(prefix: str) -> ctypes.CDLL:
     try:
         return ctypes.CDLL(_LIBRARIES[prefix])
     except OSError as error:
+        names = host_names()
         detail = phrase(
-            "this node lacks a library of Ceph ({reason}); run: dnf install librbd1 qemu-kvm-block-rbd",
+            "this node lacks a library of Ceph ({reason}); run: {command}",
             reason=str(error),
+            command=names.install(names.ceph_client),
         )
         raise HostError("pool-unsuitable", detail) from error
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.storage.shared import NfsSettings
 from girginosvm.core.system.server_connection import Connection, SendError
 from girginosvm.core.system.threads import in_own_thread
@@ -176,7 +177,10 @@ async def _require_server(server: str) -> None:
 async def _prepare_client(node: str) -> None:
     """A server takes two hosts with one name for a client that has restarted, and drops its locks."""
     if not any(helper.exists() for helper in _HELPERS):
-        raise HostError("pool-unsuitable", phrase("this node has no NFS client; install the package nfs-utils"))
+        raise HostError(
+            "pool-unsuitable",
+            phrase("this node has no NFS client; install the package {package}", package=host_names().nfs_client),
+        )
     if not _CLIENT_NAME.exists() and (reason := await run_on_host("modprobe", "nfsv4")):
         raise HostError("pool-unsuitable", phrase("the kernel of this node has no NFS 4: {reason}", reason=reason))
     _CLIENT_NAME.write_text(f"girginosvm-{node}")

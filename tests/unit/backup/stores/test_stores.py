@@ -115,4 +115,4 @@ def test_missing_rclone_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     spec = DestinationSpec(id="d", name="box", kind="ftp", host="127.0.0.1")
     with open_destination(spec) as destination, pytest.raises(HostError) as raised:
         destination.list_files("")
-    assert (raised.value.code, raised.value.hint) == ("program-missing", "dnf install rclone")
+    assert (raised.value.code, raised.value.hint) == ("program-missing", "apt install rclone")

@@ -8,11 +8,21 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host import platform
 from girginosvm.hypervisor.drbd import kernel_module
 from girginosvm.hypervisor.process import ProcessResult
 
 KERNEL = "6.12.0-55.el10.x86_64"
 OLDER = "6.12.0-40.el10.x86_64"
+
+
+@pytest.fixture(autouse=True)
+def os_release(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The host has AlmaLinux, unless a test changes this file."""
+    file = tmp_path_factory.mktemp("etc") / "os-release"
+    file.write_text('ID="almalinux"\n')
+    monkeypatch.setattr(platform, "OS_RELEASE", file)
+    return file
 
 
 @pytest.fixture
@@ -94,3 +104,19 @@ async def test_rejected_module_names_secure_boot(
     with pytest.raises(HostError, match="Secure Boot") as raised:
         await kernel_module.load()
     assert raised.value.code == "replica-unsupported"
+
+
+async def test_debian_is_told_its_own_packages(answer: Callable[[dict[str, str]], None], os_release: Path) -> None:
+    os_release.write_text("ID=debian\n")
+    answer({})
+    assert (await kernel_module.find_module_problem("6.12.48+deb13-cloud-amd64")).endswith(
+        "Run: apt install drbd-utils linux-image-amd64"
+    )
+
+
+@pytest.mark.parametrize(("output", "major"), [("8.4.11\n", 8), ("9.3.3\n", 9), (None, 0)])
+async def test_version_is_read_from_the_module_file(
+    answer: Callable[[dict[str, str]], None], output: str | None, major: int
+) -> None:
+    answer({"version drbd": output} if output else {})
+    assert await kernel_module.installed_version() == major

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.platform import host_names
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.system.server_connection import Connection, SendError, resolve, tls_context
 from girginosvm.core.system.threads import in_own_thread
@@ -77,7 +78,8 @@ async def require_program() -> None:
     try:
         await process.run(PROGRAM, "-VV", timeout_s=TIMEOUT_S)
     except HostError:
-        raise HostError("program-missing", _missing().reason, hint="dnf install openldap-clients") from None
+        names = host_names()
+        raise HostError("program-missing", _missing().reason, hint=names.install(names.ldap_client)) from None
 
 
 async def search(settings: ProviderSettings, bind_dn: str, password: str, wanted: Search) -> list[Entry]:
@@ -197,4 +199,5 @@ def _refused(bind_dn: str, said: str = "") -> BindRefusedError:
 
 
 def _missing() -> SendError:
-    return SendError(phrase("LDAP needs ldapsearch; install the package openldap-clients on each node"))
+    package = host_names().ldap_client
+    return SendError(phrase("LDAP needs ldapsearch; install the package {package} on each node", package=package))

@@ -171,4 +171,4 @@ def test_a_missing_library_is_refused_with_its_package(monkeypatch):
     monkeypatch.setattr(libguestfs, "_LIBRARY", "libmissing.so.0")
     with pytest.raises(HostError) as refused:
         libguestfs.Guestfs()
-    assert (refused.value.code, "dnf install libguestfs" in refused.value.hint) == ("program-missing", True)
+    assert (refused.value.code, "apt install libguestfs" in refused.value.hint) == ("program-missing", True)

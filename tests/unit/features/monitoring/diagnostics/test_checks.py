@@ -457,6 +457,19 @@ def test_value_just_within_limit_is_good(changes: Changes) -> None:
     assert {result.state for result in run(changes)} == {"ok"}
 
 
+@pytest.mark.parametrize(
+    ("platform", "advice"), [("almalinux", "dnf install qemu-kvm"), ("debian", "apt install qemu-system-x86")]
+)
+def test_advice_names_the_packages_of_the_platform(platform: str, advice: str) -> None:
+    assert run(hypervisor(qemu="") | {"platform": platform})[0].next == advice
+
+
+def test_no_advice_on_debian_names_a_program_of_almalinux() -> None:
+    advice = " ".join(run(changes | {"platform": "debian"})[0].next for changes, *_ in PROBLEMS)
+    assert "libvirtd.socket" in advice
+    assert [word for word in ("dnf", "virtqemud", "chronyd", "sysconfig") if word in advice] == []
+
+
 def test_missing_facts_give_no_results() -> None:
     assert checks.run_checks(Facts()) == []
     assert [result.code for result in checks.run_checks(Facts(cluster_key_days=3))] == ["key.age"]

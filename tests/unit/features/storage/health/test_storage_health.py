@@ -105,7 +105,7 @@ async def test_ssd_without_a_figure_says_that(node: Node, media: str, used: int 
 @pytest.mark.parametrize(
     ("gap", "media", "state", "text", "doctor"),
     [
-        ("no-program", "hdd", "unknown", "dnf install smartmontools", "warn"),
+        ("no-program", "hdd", "unknown", "install the package smartmontools", "warn"),
         ("unsupported", "hdd", "unknown", "RAID controller", "ok"),
         ("unreadable", "ssd", "unknown", "smartctl -x /dev/nvme0n1", "ok"),
         ("asleep", "hdd", "unknown", "smartctl -x /dev/nvme0n1", "ok"),

@@ -56,7 +56,8 @@ def bundle(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize("case", CASES)
 def test_other_system_is_refused_before_anything_is_changed(bundle: Path, case: str) -> None:
     change, reason = CASES[case]
-    command = ["unshare", "--mount", "--net", "bash", "-ec", SCRIPT, "bash", bundle, change]
+    # With its own processes, it does not see a dpkg that runs on this machine.
+    command = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "bash", "-ec", SCRIPT, "bash", bundle, change]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     *_, last, left = done.stdout.splitlines()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,7 +19,18 @@ from tests.support.lab import installable
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.later_release import SAME_LEVEL
 from tests.support.lab.namespaces import wait_until
-from tests.support.lab.update_lab import AGENT_FAULT, BROKEN, DATA, NEW, OLD, RealPublisher, UpdateHost, bundle_path
+from tests.support.lab.update_lab import (
+    AGENT_FAULT,
+    BROKEN,
+    DATA,
+    HOSTS,
+    LOCK_DPKG,
+    NEW,
+    OLD,
+    RealPublisher,
+    UpdateHost,
+    bundle_path,
+)
 from tests.support.releases import Publisher, install_bundle
 
 LONG: Final = (pytest.mark.lab, pytest.mark.soak)
@@ -37,14 +49,20 @@ _numbers = itertools.count()
 
 @pytest.fixture(scope="module")
 def publisher(tmp_path_factory: pytest.TempPathFactory) -> RealPublisher:
-    return RealPublisher(tmp_path_factory.mktemp("publisher"))
+    return RealPublisher(tmp_path_factory.mktemp("publisher"), ("rpm", "deb"))
 
 
-@pytest.fixture
-def host(publisher: RealPublisher) -> Iterator[UpdateHost]:
-    with Switch() as switch, UpdateHost("h1", switch, publisher) as host:
+@contextlib.contextmanager
+def installed_host(publisher: RealPublisher, kind: installable.Kind) -> Iterator[UpdateHost]:
+    with Switch() as switch, HOSTS[kind]("h1", switch, publisher) as host:
         host.install_old_release("--mode=node")
         host.run("touch", SAME_LEVEL)  # here no update of the cluster holds the level
+        yield host
+
+
+@pytest.fixture(params=["rpm", "deb"])
+def host(request: pytest.FixtureRequest, publisher: RealPublisher) -> Iterator[UpdateHost]:
+    with installed_host(publisher, request.param) as host:
         yield host
 
 
@@ -57,16 +75,17 @@ class Subject(NamedTuple):
     check_installed: Callable[[str], bool]
 
 
-@pytest.fixture(params=["fake", pytest.param("real", marks=LONG)])
-def subject(request: pytest.FixtureRequest, tmp_path: Path) -> Subject:
-    if request.param == "real":
-        host = request.getfixturevalue("host")
-        return Subject(host.releases, bundle_path, host.files, lambda version: host.intact_release() == version)
+@pytest.fixture(params=["fake", pytest.param("rpm", marks=LONG), pytest.param("deb", marks=LONG)])
+def subject(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Subject]:
+    if request.param != "fake":
+        with installed_host(request.getfixturevalue("publisher"), request.param) as host:
+            yield Subject(host.releases, bundle_path, host.files, lambda version: host.intact_release() == version)
+        return
     publisher = Publisher(tmp_path / "publisher")
     bundles = {version: publisher.bundle(version, agent_fails=version == BROKEN) for version in (OLD, NEW, BROKEN)}
     install_bundle(bundles[OLD], tmp_path)
     driver = FakeReleases(FakeHostState(tmp_path / "host.json"))
-    return Subject(driver, lambda version: str(bundles[version]), Path("/"), lambda _: True)
+    yield Subject(driver, lambda version: str(bundles[version]), Path("/"), lambda _: True)
 
 
 def send(driver: Releases, action: ReleaseAction, version: str, bundle: str = "") -> ReleaseRequest:
@@ -198,6 +217,7 @@ def test_update_continues_after_a_power_failure_in_each_step(
 
 @pytest.mark.lab
 @pytest.mark.soak
+@pytest.mark.parametrize("host", ["rpm"], indirect=True)
 def test_power_failures_inside_of_rpm_are_repaired(host: UpdateHost) -> None:
     """rpm stops while both packages are in its database, on the way there and back. The program is then damaged."""
     host.run("ln", "-s", "true", "/usr/bin/semodule")
@@ -219,6 +239,59 @@ def test_power_failures_inside_of_rpm_are_repaired(host: UpdateHost) -> None:
 
 @pytest.mark.lab
 @pytest.mark.soak
+@pytest.mark.parametrize("host", ["deb"], indirect=True)
+@pytest.mark.parametrize(("state", "interrupt"), [("half-installed", cut_power), ("half-configured", kill_service)])
+def test_interruptions_inside_of_dpkg_are_repaired(
+    host: UpdateHost, state: str, interrupt: Callable[[UpdateHost], None]
+) -> None:
+    """dpkg stops on the way there and back: before it has recorded the new files, or in the package's last script."""
+    if state == "half-configured":
+        add_stops(host, 1, "/usr/local/sbin/systemd-tmpfiles")
+    else:  # the postrm of the replaced package runs at that moment
+        host.run("ln", "-s", "true", "/usr/bin/stop")
+        add_stops(host, 1, "/usr/local/sbin/stop")
+        hook = "pre-invoke=sed -i '1a stop' /var/lib/dpkg/info/girginosvm.postrm\n"
+        (host.files / "etc/dpkg/dpkg.cfg.d/stop").write_text(hook)
+
+    def damage_and_interrupt() -> None:
+        assert host.run("dpkg-query", "-W", "-f", "${db:Status-Status}", "girginosvm").stdout == state
+        for file in ("libexec/girginosvm/girginosvm.bin", "lib/systemd/system/girginosvm.service.dpkg-new"):
+            (host.files / "usr" / file).write_text("")
+        interrupt(host)
+
+    request = send(host.releases, "install", BROKEN, bundle_path(BROKEN))
+    assert interrupt_at_stops(host, request, damage_and_interrupt) == ["install", "return"]
+    result = ended(host.releases, request)
+    assert result is not None
+    assert (result.state, host.intact_release()) == ("returned", OLD), result
+    assert list(host.files.glob("usr/lib/systemd/system/*.dpkg-*")) == []
+
+
+@pytest.mark.lab
+@pytest.mark.soak
+@pytest.mark.parametrize("host", ["deb"], indirect=True)
+def test_update_waits_while_dpkg_is_locked(host: UpdateHost) -> None:
+    """The lock is taken before the check, and again between the check and the installation."""
+    add_stops(host, 2, "/usr/local/sbin/sleep")  # after the second attempt
+    lock_once = f"[ -e /root/again ] || {{ touch /root/again; {LOCK_DPKG}; }}"  # the check ends with a call of curl
+    (host.files / "usr/local/sbin/curl").write_text(f'#!/bin/sh\n{lock_once}\nexec /usr/bin/curl "$@"\n')
+    (host.files / "usr/local/sbin/curl").chmod(0o755)
+    host.run("sh", "-c", LOCK_DPKG)
+
+    def unlock() -> None:
+        assert host.run("dpkg-query", "-W", "-f", "${source:Upstream-Version}", "girginosvm").stdout == OLD
+        if (host.files / "root/again").exists():
+            (host.files / "root/stop-at").unlink()
+        host.run("systemctl", "stop", "lock")
+        kill_service(host)
+
+    request = send(host.releases, "install", NEW, bundle_path(NEW))
+    assert interrupt_at_stops(host, request, unlock) == ["check", "install"]
+    assert (ended(host.releases, request), host.intact_release()) == (ReleaseResult("done", "watch"), NEW)
+
+
+@pytest.mark.lab
+@pytest.mark.soak
 def test_nothing_is_installed_that_could_not_start(host: UpdateHost, publisher: RealPublisher, tmp_path: Path) -> None:
     driver = host.releases
 
@@ -228,13 +301,29 @@ def test_nothing_is_installed_that_could_not_start(host: UpdateHost, publisher: 
         assert (result.state, host.intact_release(), host.main_process("girginosvm")) == ("failed", *before), result
         return result.reason
 
-    foreign = installable.build_bundle(tmp_path, publisher.packages[NEW], installable.create_key(tmp_path / "key"))
+    foreign = installable.build_bundle(
+        tmp_path, publisher.packages[host.kind][NEW], installable.create_key(tmp_path / "key")
+    )
     (host.files / "root/foreign").write_bytes(foreign.read_bytes())
     assert "is signed with the key" in refusal("install", NEW, "/root/foreign")
 
-    host.run("rpm", "-e", "--nodeps", "distribution")
-    assert "qemu-kvm is needed" in refusal("install", NEW, bundle_path(NEW))
-    host.install(publisher.requirements[0])
+    other = "deb" if host.kind == "rpm" else "rpm"
+    lacking = installable.build_bundle(tmp_path, publisher.packages[other][NEW], publisher.key)
+    (host.files / "root/lacking").write_bytes(lacking.read_bytes())
+    assert f"use a bundle that contains the {host.kind}" in refusal("install", NEW, "/root/lacking").lower()
+
+    if host.kind == "rpm":
+        host.run("rpm", "-e", "--nodeps", "distribution")
+        assert "qemu-kvm is needed" in refusal("install", NEW, bundle_path(NEW))
+        host.install(publisher.requirements[0])
+    else:
+        host.run("cp", "/var/lib/dpkg/status", "/root/status")
+        host.run("sed", "-i", "/^Package: qemu-utils$/,/^$/d", "/var/lib/dpkg/status")
+        assert "Depends: qemu-utils" in refusal("install", NEW, bundle_path(NEW))
+        host.run("cp", "/root/status", "/var/lib/dpkg/status")
+        host.run("apt-mark", "hold", "girginosvm")
+        assert "apt-mark unhold girginosvm" in refusal("install", NEW, bundle_path(NEW))
+        host.run("apt-mark", "unhold", "girginosvm")
 
     assert carry_out(driver, "install", NEW, bundle_path(NEW)).state == "done"
     settings = host.files / "etc/girginosvm/girginosvm.toml"
@@ -275,8 +364,8 @@ def test_agent_keeps_running_if_the_new_guard_does_not_start(host: UpdateHost) -
 @pytest.mark.lab
 @pytest.mark.soak
 def test_kept_installer_replaces_a_newer_package_that_has_no_bundle(host: UpdateHost, publisher: RealPublisher) -> None:
-    """That is what a failed return, or dnf, leaves."""
-    host.install(publisher.packages[NEW])
+    """That is what a failed return, or dnf or apt, leaves."""
+    host.install(publisher.packages[host.kind][NEW])
     assert "was not installed from" in carry_out(host.releases, "install", BROKEN, bundle_path(BROKEN)).reason
     host.run("bash", f"{DATA}/installer/install.sh", "--skip-host-test", timeout=300)
     assert (host.intact_release(), versions(host.releases)) == (OLD, (OLD, ""))

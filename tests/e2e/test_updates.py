@@ -1,4 +1,4 @@
-"""`update` on three hosts with systemd and real RPMs: the old release, a new one, and one whose agent fails."""
+"""`update` on three hosts with systemd and real packages: the old release, a new one, and one whose agent fails."""
 
 from __future__ import annotations
 
@@ -23,12 +23,14 @@ pytestmark = pytest.mark.lab
 
 @pytest.fixture(scope="module")
 def publisher(tmp_path_factory: pytest.TempPathFactory) -> RealPublisher:
-    return RealPublisher(tmp_path_factory.mktemp("publisher"))
+    return RealPublisher(tmp_path_factory.mktemp("publisher"), ("rpm", "deb"))
 
 
-@pytest.fixture
-def cluster(publisher: RealPublisher) -> Iterator[UpdateCluster]:
-    with UpdateCluster(publisher) as cluster:
+@pytest.fixture(
+    params=[("rpm", "rpm", "rpm"), pytest.param(("deb", "rpm", "deb"), marks=pytest.mark.soak)], ids=["rpm", "mixed"]
+)
+def cluster(request: pytest.FixtureRequest, publisher: RealPublisher) -> Iterator[UpdateCluster]:
+    with UpdateCluster(publisher, request.param) as cluster:
         cluster.start()
         yield cluster
 
@@ -70,7 +72,9 @@ def test_release_of_a_mirror_is_installed_and_bad_ones_are_refused(
     cluster: UpdateCluster, publisher: RealPublisher, tmp_path: Path
 ) -> None:
     files = cluster.center.files
-    foreign = installable.build_bundle(tmp_path, publisher.packages[NEW], installable.create_key(tmp_path / "key"))
+    foreign = installable.build_bundle(
+        tmp_path, publisher.packages["rpm"][NEW], installable.create_key(tmp_path / "key")
+    )
     (files / "root/foreign").write_bytes(foreign.read_bytes())
     (files / "root/changed").write_bytes((files / bundle_path(NEW)[1:]).read_bytes()[:-1] + b"?")
     for file, reason in (("/root/foreign", "unknown key"), ("/root/changed", "was changed")):

@@ -34,7 +34,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
     with Host() as started:
         started.run("systemctl", "log-target", "journal")  # as on a real host
         started.copy(bundle)
-        code, output = started.install("--mode=node", NO_VM)
+        code, output = started.run_installer("--mode=node", NO_VM)
         assert code == 0, output
         started.run("systemctl", "is-active", "girginosvm-file-check.timer")
         started.run("systemctl", "stop", "girginosvm-file-check.timer")

@@ -65,11 +65,8 @@ def switch() -> Iterator[Switch]:
         yield switch
 
 
-class Host(SystemdHost):
-    """An AlmaLinux 10 host on which nothing is installed."""
-
-    def __init__(self, name: str = "h1", switch: Switch | None = None) -> None:
-        super().__init__(name, switch=switch, prepare=PREPARE)
+class InstallerHost(SystemdHost):
+    """A host on which an operator runs the installer."""
 
     def start(self) -> None:
         super().start()
@@ -80,7 +77,7 @@ class Host(SystemdHost):
         """Copy a bundle to the host, as an operator does."""
         shutil.copy(bundle, self.files / "root/install.sh")
 
-    def install(self, *arguments: str, stdin: str = "", script: str = "/root/install.sh") -> tuple[int, str]:
+    def run_installer(self, *arguments: str, stdin: str = "", script: str = "/root/install.sh") -> tuple[int, str]:
         """Run the installer. Returns its exit code and what it said."""
         result = self.run("bash", script, *arguments, check=False, timeout=300, stdin=stdin)
         return result.returncode, result.stderr + result.stdout
@@ -93,6 +90,13 @@ class Host(SystemdHost):
         """Take away the right of QEMU's user to pass through /var/lib, until ``chmod 755``."""
         self.run("chmod", "750", "/var/lib")
 
+
+class Host(InstallerHost):
+    """An AlmaLinux 10 host on which nothing is installed."""
+
+    def __init__(self, name: str = "h1", switch: Switch | None = None) -> None:
+        super().__init__(name, switch=switch, prepare=PREPARE)
+
     def installed(self) -> str:
         """The installed package."""
         return self.run("rpm", "-q", "girginosvm", check=False).stdout.strip()
@@ -104,7 +108,7 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
     with Host("h1", switch) as center, Host("h2", switch) as node, Host("h3", switch) as witness:
         center.run("systemctl", "start", "firewalld")  # the others join through it
         center.copy(releases[0].bundle)
-        code, output = center.install("--mode=center")
+        code, output = center.run_installer("--mode=center")
         assert code == 0, output
         assert "girginosvm: this host runs VMs" in output
         assert "state=done" in center.run("sh", "-c", "cat /var/lib/girginosvm/update/results/selftest-*").stdout
@@ -116,17 +120,17 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
         token = center.read("membership", "token", "create")["token"]
         join = ("--mode=node", "--non-interactive", "--center", f"https://{center.address}:1997", "--token-file", "-")
         node.hide_data_from_qemu()
-        code, output = node.install(*join, stdin=token, script="/root/installer/install.sh")
+        code, output = node.run_installer(*join, stdin=token, script="/root/installer/install.sh")
         reason = failure_reason(output.splitlines())  # what the panel shows
         assert (code, "step start failed" in reason, "Permission denied" in reason) == (1, True, True), output
         assert [member["name"] for member in center.read("membership", "status")["members"]] == ["h1"]
 
         node.run("chmod", "755", "/var/lib")
-        code, output = node.install(*join, stdin=token, script="/root/installer/install.sh")
+        code, output = node.run_installer(*join, stdin=token, script="/root/installer/install.sh")
         assert code == 0, output
         assert [member["name"] for member in center.read("membership", "status")["members"]] == ["h1", "h2"]
 
-        code, output = node.install(*join, NO_VM, stdin=token, script=f"{KEPT}/install.sh")
+        code, output = node.run_installer(*join, NO_VM, stdin=token, script=f"{KEPT}/install.sh")
         assert (code, "this node is in the cluster of" in output, "small VM" in output) == (0, True, False), output
 
         (witness.files / "etc/ssh/sshd_config.d/lab.conf").write_text("PermitRootLogin yes\n")
@@ -141,7 +145,7 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
             ("h2", False),
             ("h3", True),
         ]
-        code, output = witness.install(script=f"{KEPT}/install.sh")
+        code, output = witness.run_installer(script=f"{KEPT}/install.sh")
         assert (code, "not tested: this node is a witness" in output) == (0, True), output
 
 
@@ -150,7 +154,7 @@ def test_services_are_not_started_if_libvirt_cannot_be_loaded(releases: tuple[Re
     with Host() as host:
         host.copy(releases[0].bundle)
         host.run("bash", "-c", "echo damaged >/usr/lib/x86_64-linux-gnu/libvirt.so.0")
-        code, output = host.install("--mode=node")
+        code, output = host.run_installer("--mode=node")
         assert (code, "libvirt.so.0: file too short" in output.splitlines()[-1]) == (1, True), output
         assert host.run("systemctl", "is-active", "girginosvm", check=False).stdout == "inactive\n"
 
@@ -170,7 +174,7 @@ def test_bundle_with_missing_dependencies_is_not_made(releases: tuple[Release, R
 def test_all_problems_are_listed_before_anything_is_changed(releases: tuple[Release, Release]) -> None:
     with Host() as host:
         host.copy(releases[0].bundle)
-        assert host.install("--mode=center", "--check")[0] == 0
+        assert host.run_installer("--mode=center", "--check")[0] == 0
         release = host.files / "etc/os-release"
         release.write_text(release.read_text().replace("10", "9"))
         lock = (
@@ -181,7 +185,7 @@ def test_all_problems_are_listed_before_anything_is_changed(releases: tuple[Rele
         host.run("bash", "-c", "until ss -Hltn | grep -q :1996 && lslocks | grep -q rpm; do sleep 0.1; done")
 
         arguments = ("--mode=center", "--admin-password-file=-", "--public-url=center", "--center=https://h", "--fast")
-        code, output = host.install(*arguments, stdin="short")
+        code, output = host.run_installer(*arguments, stdin="short")
         assert code == 1
         problems = re.findall("problem: (.*)", output)
         expected = (
@@ -200,7 +204,9 @@ def test_all_problems_are_listed_before_anything_is_changed(releases: tuple[Rele
         assert len(problems) == len(expected), output
         assert [text for text in expected if not any(text in problem for problem in problems)] == []
 
-        code, output = host.install("--mode=node", "--center=https://192.0.2.1:1", "--token-file=-", stdin="ops-...")
+        code, output = host.run_installer(
+            "--mode=node", "--center=https://192.0.2.1:1", "--token-file=-", stdin="ops-..."
+        )
         assert (code, "https://192.0.2.1:1 does not answer" in output) == (1, True), output
         assert not (host.files / "var/lib/girginosvm").exists()
         assert "not installed" in host.installed()
@@ -225,11 +231,11 @@ def test_changed_bundle_is_refused(releases: tuple[Release, Release]) -> None:
             changed = bytearray(original)
             changed[place] ^= 1
             copy.write_bytes(changed)
-            code, output = host.install("--mode=node")
+            code, output = host.run_installer("--mode=node")
             assert code != 0, (place, output)
             assert "not installed" in host.installed()
         copy.write_bytes(original[:-1000])
-        code, output = host.install("--mode=node")
+        code, output = host.run_installer("--mode=node")
         assert (code, "the bundle was changed" in output) == (1, True), output
 
 
@@ -282,9 +288,9 @@ def test_killed_installation_is_continued(releases: tuple[Release, Release]) -> 
         host.copy(releases[1].bundle)
         (host.files / "root/kill-dnf").touch()
         calls = (host.files / "root/semodule-calls").read_text()
-        code, output = host.install()
+        code, output = host.run_installer()
         assert (code, "run the installer again" in output) == (1, True), output
-        code, output = host.install(NO_VM)
+        code, output = host.run_installer(NO_VM)
         assert code == 0, output
         assert host.installed() == f"girginosvm-{__version__}-2.el10.x86_64"
         assert len((host.files / "root/semodule-calls").read_text()) > len(calls) + 1
@@ -303,13 +309,13 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
         program = host.files / "usr/libexec/girginosvm/girginosvm.bin"
         program.write_text("damaged")
         (host.files / "etc/girginosvm/girginosvm.toml").unlink()
-        code, output = host.install(NO_VM)
+        code, output = host.run_installer(NO_VM)
         assert (code, "damaged" in program.read_text()) == (0, False), output
 
         for bundle, script in ((new.foreign, "/root/install.sh"), (new.foreign, f"{KEPT}/install.sh")):
             host.copy(bundle)
             arguments = ("--bundle", "/root/install.sh") if script.startswith(KEPT) else ()
-            code, output = host.install(*arguments, script=script)
+            code, output = host.run_installer(*arguments, script=script)
             assert (code, f"signed with the key {fingerprint}" in output) == (1, True), output
             assert host.installed() == first
 
@@ -322,20 +328,20 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
         installable.run("ssh-keygen", "-Y", "sign", "-n", "girginosvm-bundle", "-f", other, forged / "SHA256SUMS")
         with (forged / "signer.pub").open("a") as signer:
             signer.write(f'girginosvm namespaces="*" {other.with_suffix(".pub").read_text()}')
-        code, output = host.install("--bundle", "/root/forged/install.sh", script=f"{KEPT}/install.sh")
+        code, output = host.run_installer("--bundle", "/root/forged/install.sh", script=f"{KEPT}/install.sh")
         assert (code, "signature of its list of files is wrong" in output) == (1, True), output
         assert not (host.files / "root/stranger").exists()
 
         settings = host.files / "etc/girginosvm/girginosvm.toml"
         settings.write_text("adress = 1\n")
-        code, output = host.install(script=f"{KEPT}/install.sh")
+        code, output = host.run_installer(script=f"{KEPT}/install.sh")
         assert (code, "adress" in output.splitlines()[-1]) == (1, True), output
         settings.write_text("")
 
         host.copy(new.bundle)
         started = host.run("systemctl", "show", "-P", "MainPID", "girginosvm").stdout
         host.hide_data_from_qemu()  # that is reported, but the upgrade is complete
-        code, output = host.install("--bundle", "/root/install.sh", script=f"{KEPT}/install.sh")
+        code, output = host.run_installer("--bundle", "/root/install.sh", script=f"{KEPT}/install.sh")
         assert (code, "step start failed" in output.splitlines()[-1]) == (1, True), output
         host.run("chmod", "755", "/var/lib")
         assert "-2.el10" in host.run("ls", f"{KEPT}/packages").stdout
@@ -346,19 +352,19 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
         # Of all older bundles, only the previous one is accepted.
         host.run("mv", f"{KEPT}.previous", "/root/previous")
         host.copy(old.bundle)
-        code, output = host.install()
+        code, output = host.run_installer()
         assert (code, "which is newer than" in output) == (1, True), output
         host.run("mv", "/root/previous", f"{KEPT}.previous")
         settings.write_text("of_the_new_release = 1\n")
-        code, output = host.install(script=f"{KEPT}.previous/install.sh")
+        code, output = host.run_installer(script=f"{KEPT}.previous/install.sh")
         assert (code, "nothing was changed" in output, "of_the_new_release" in output) == (1, True, True), output
         settings.write_text("")
-        code, output = host.install(NO_VM, script=f"{KEPT}.previous/install.sh")
+        code, output = host.run_installer(NO_VM, script=f"{KEPT}.previous/install.sh")
         assert (code, host.installed()) == (0, first), output
         assert [path.name for path in (host.files / KEPT[1:]).parent.glob("installer*")] == ["installer"]
 
         host.copy(new.foreign)
-        code, output = host.install("--key", fingerprint, NO_VM)
+        code, output = host.run_installer("--key", fingerprint, NO_VM)
         assert code == 0, output
         assert fingerprint in host.run("ssh-keygen", "-lf", f"{KEPT}/signer.pub").stdout
 
@@ -371,7 +377,7 @@ def test_full_disk_changes_nothing_and_repositories_are_used(releases: tuple[Rel
     with Host() as host:
         host.copy(bundle)
         host.run("systemctl", "start", "firewalld")
-        code, output = host.install("--mode=node")
+        code, output = host.run_installer("--mode=node")
         assert (code, "nothing provides" in output) == (1, True), output
 
         shutil.copytree(release.dependencies, host.files / "root/repository")
@@ -380,7 +386,7 @@ def test_full_disk_changes_nothing_and_repositories_are_used(releases: tuple[Rel
         repository = "[baseos]\nname=BaseOS\nbaseurl=file:///root/repository\ngpgcheck=0\n"
         (host.files / "etc/yum.repos.d/almalinux.repo").write_text(repository)
         host.run("mount", "-t", "tmpfs", "-o", "nr_inodes=1", "tmpfs", "/usr/libexec")
-        code, output = host.install("--mode=node")
+        code, output = host.run_installer("--mode=node")
         assert (code, "/usr/libexec filesystem" in output) == (1, True), output
         assert "not installed" in host.installed()
 

@@ -12,15 +12,16 @@ import subprocess
 import threading
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Final
 
+from tests.support.lab.installable import Kind
 from tests.support.lab.lab_node import NETWORK_OPTIONS
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import run_command, wait_until
-from tests.support.lab.update_lab import RealPublisher, UpdateHost
+from tests.support.lab.update_lab import HOSTS, RealPublisher, UpdateHost
 from tests.support.node_cluster import wait_for_voters
 from tests.support.node_processes import LocalApi
 
@@ -34,12 +35,23 @@ def api(host: UpdateHost) -> LocalApi:
 
 
 class UpdateCluster(contextlib.ExitStack):
-    """The center h1 and the nodes h2 and h3, all voters, installed from the oldest bundle."""
+    """The center h1 and the nodes h2 and h3, all voters, installed from the oldest bundle with these packages."""
 
-    def __init__(self, publisher: RealPublisher, *, stable_s: int | None = 3, switch: Switch | None = None) -> None:
+    def __init__(
+        self,
+        publisher: RealPublisher,
+        kinds: Sequence[Kind] = ("rpm", "rpm", "rpm"),
+        *,
+        stable_s: int | None = 3,
+        switch: Switch | None = None,
+        has_witness: bool = False,
+    ) -> None:
         super().__init__()
         self.switch = switch or Switch()
-        self.hosts = [UpdateHost(name, self.switch, publisher, stable_s=stable_s) for name in ("h1", "h2", "h3")]
+        self.hosts = [
+            HOSTS[kind](f"h{number}", self.switch, publisher, stable_s=stable_s) for number, kind in enumerate(kinds, 1)
+        ]
+        self.witness = self.hosts[-1] if has_witness else None
         self.center = self.hosts[0]
 
     def start(self) -> None:
@@ -55,7 +67,8 @@ class UpdateCluster(contextlib.ExitStack):
         for host in self.hosts[1:]:
             token = self.center.girginosvm("membership", "token", "create")["token"]
             center = f"https://{self.center.address}:1997"
-            host.install_old_release("--mode=node", "--center", center, "--token-file", "-", stdin=token)
+            mode = "--mode=witness" if host is self.witness else "--mode=node"
+            host.install_old_release(mode, "--center", center, "--token-file", "-", stdin=token)
         wait_for_voters(api(self.center), 3)
 
     def start_guest(self, image: Path) -> str:

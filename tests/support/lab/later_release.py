@@ -7,6 +7,7 @@ it has no new commands, so it passes ``selftest``.
 from __future__ import annotations
 
 import os
+import runpy
 import sys
 from typing import Final
 
@@ -40,6 +41,8 @@ def main() -> int:
     girginosvm.__version__ = sys.argv.pop(1)
     if sys.argv[1] in ("raft", "agent", "worker", "__check-release") and not os.path.exists(SAME_LEVEL):
         _add_level()
+    if sys.argv[1:] == ["agent", "--root", "/"]:  # as released_cluster.py starts it
+        runpy.run_module("tests.support.lab.remote_drbd_release", run_name="__main__")
     return run_girginosvm()
 
 

@@ -1,4 +1,4 @@
-"""Three hosts with systemd and real DRBD, installed from a bundle of an earlier release.
+"""Three hosts with systemd and real DRBD, installed from a bundle of an earlier release, or from a deb of this one.
 
 Each bundle has the RPM spec, units, installer and update.sh of its own release. Two things stand in for others:
 
@@ -22,7 +22,7 @@ from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.remote_drbd_release import NUMBER_OFFSET
 from tests.support.lab.remote_replicas import start_service
 from tests.support.lab.update_cluster import UpdateCluster, api
-from tests.support.lab.update_lab import RealPublisher, UpdateHost
+from tests.support.lab.update_lab import NEW, OLD, RealPublisher, UpdateHost, program_of
 from tests.support.node_processes import REPO
 from tests.support.old_release import Release, unpack_source
 
@@ -59,20 +59,33 @@ class ReleasePublisher(RealPublisher):
         self._publish(__version__, _PROGRAM.format(source="checkout"))
 
 
+class DebPublisher(RealPublisher):
+    """No earlier release has a deb. So this has the bundles of this checkout, and of a later release made from it."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder, ["deb"])
+
+    def _publish_all(self) -> None:
+        compileall.compile_dir(REPO / "girginosvm", quiet=1)
+        self._publish(OLD, _PROGRAM.format(source="checkout"))
+        self._publish(NEW, program_of(NEW).replace("exec ", '[ "$*" != agent ] || set -- agent --root /\nexec '))
+
+
 class InstalledNode(DrbdNode):
-    """A host with systemd, and the emulated host that has its DRBD. ``source`` has the earlier release."""
+    """A host with systemd, and the emulated host that has its DRBD. ``source`` has the oldest release."""
 
     host: UpdateHost
     root = Path("/")
 
     def __init__(self, host: UpdateHost, kernel: KernelHost, source: Path) -> None:
         self.host, self.kernel, self.source = host, kernel, source
-        host.last_step = _BEFORE_BOOT.format(source=source)
+        if source != REPO:
+            host.last_step = _BEFORE_BOOT.format(source=source)
 
     def start_drbd(self) -> None:
         """Boot the emulated host with both drivers, and connect the running host with it."""
         self.kernel.start()
-        for source in (self.source, REPO):
+        for source in dict.fromkeys((self.source, REPO)):
             start_service(self.kernel, self.kernel.replication_address, source)
         self._connect_kernel()
 
@@ -82,14 +95,27 @@ class InstalledNode(DrbdNode):
 
 
 class ReleasedCluster(KernelCluster):
-    """The hosts of the ``UpdateCluster`` in ``installed`` with DRBD, and no witness. ``api`` is that of the center."""
+    """The hosts of the ``UpdateCluster`` in ``installed`` with DRBD. ``api`` is that of the center.
 
-    def __init__(self, publisher: ReleasePublisher) -> None:
+    With the RPM all three run VMs. With the deb, h3 is a witness.
+    """
+
+    def __init__(self, publisher: ReleasePublisher | DebPublisher) -> None:
         super().__init__(node_count=0)
-        self.installed = UpdateCluster(publisher, switch=self.switch)
+        if isinstance(publisher, ReleasePublisher):
+            self.installed, source = UpdateCluster(publisher, switch=self.switch), publisher.source
+        else:
+            self.installed = UpdateCluster(publisher, ("deb", "deb", "deb"), switch=self.switch, has_witness=True)
+            source = REPO
         for number, host in enumerate(self.installed.hosts, NUMBER_OFFSET + 1):
-            kernel = KernelHost(self._state / host.name, self.switch, f"h{number}", memory_mib=384)
-            self.nodes[host.name] = InstalledNode(host, kernel, publisher.source)
+            if host is not self.installed.witness:
+                kernel = KernelHost(self._state / host.name, self.switch, f"h{number}", memory_mib=384)
+                self.nodes[host.name] = InstalledNode(host, kernel, source)
+
+    def stop(self) -> None:
+        if self.installed.witness is not None:
+            self.installed.witness.stop()
+        super().stop()
 
     def start(self) -> None:
         self.switch.start()

@@ -195,6 +195,12 @@ def test_new_plan_keeps_the_limit_of_the_task(ansible: Controller, node: Automat
 
 
 @pytest.mark.soak
+def test_protection_is_asked_for_and_ended(ansible: Controller, node: AutomationNode) -> None:
+    assert converge(ansible, "vm", name="important", protect=True, **NEW)["vm"]["protect"]
+    assert not converge(ansible, "vm", name="important", protect=False)["vm"]["protect"]
+
+
+@pytest.mark.soak
 def test_wrong_tasks_change_nothing(ansible: Controller, node: AutomationNode) -> None:
     node.change("POST", f"/v1/vms/{node.create_vm('safe', disk_gb=2)}/settings", delete_protection=True)
     before = node.vm("safe")

@@ -140,6 +140,13 @@ def test_refusals_of_the_api_are_shown_and_can_be_corrected(tofu: Tofu, node: Au
     assert "unknown authority" in tofu.apply(code=1)
 
 
+def test_protection_is_asked_for_and_ended(tofu: Tofu, node: AutomationNode) -> None:
+    for is_wanted in (True, False):
+        tofu.apply(protect=is_wanted)
+        assert node.vm("web01")["protect"] is is_wanted
+        assert tofu.has_empty_plan()
+
+
 def test_failure_of_the_host_fails_the_apply_and_keeps_the_vm(tofu: Tofu, node: AutomationNode) -> None:
     node.host.fail("domains.start", "disk-full", "no space left", times=100)
     assert "VM web01 is not running" in tofu.apply(disk_gb=None, code=1)

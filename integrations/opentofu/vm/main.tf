@@ -37,6 +37,7 @@ locals {
     notes         = var.notes
     external_id   = var.external_id
     anti_affinity = var.anti_affinity
+    protect       = var.protect
   } : name => value if value != null }
   creation = {
     for name, value in merge(local.only_at_creation, local.settings, { disk_gb = var.disk_gb, start = var.running }) :

@@ -147,6 +147,12 @@ variable "anti_affinity" {
   default     = null
 }
 
+variable "protect" {
+  description = "Restart the VM on another node if its host fails. The apply does not wait for the copy of local disks."
+  type        = bool
+  default     = null
+}
+
 variable "delete_protection" {
   description = "Let the cluster refuse to delete the VM."
   type        = bool

@@ -65,6 +65,11 @@ options:
   external_id: {description: ID of the VM in another system., type: str}
   anti_affinity: {description: Group whose VMs run on different nodes. An empty text means none., type: str}
   anti_affinity_soft: {description: Let the VM share a node with VMs of its group., type: bool}
+  protect:
+    description:
+      - Restart the VM on another node if its host fails.
+      - The task does not wait for the copy of local disks. C(vm.protection) says whether the VM is protected yet.
+    type: bool
   disk_iops: {description: Limit of each disk. 0 means none., type: int}
   disk_mib_s: {description: Limit of each disk. 0 means none., type: int}
   network_mbit_s: {description: Limit of each interface and direction. 0 means none., type: int}
@@ -126,6 +131,7 @@ _SETTINGS: Final[Json] = {
     "external_id": {"type": "str"},
     "anti_affinity": {"type": "str"},
     "anti_affinity_soft": {"type": "bool"},
+    "protect": {"type": "bool"},
 }
 _ONLY_AFTER_CREATION: Final[Json] = {
     "disk_iops": {"type": "int"},

@@ -2,6 +2,7 @@
 # Compares the installed files of girginosvm with the bundle that the installer has kept, and repairs them.
 #
 # It does not use the program, which may be what is damaged. It never installs another release, and stops no VM.
+# shellcheck disable=SC2317 # it does not see the calls of ${MANAGER}_compare and the like
 set -uo pipefail
 umask 022
 export LC_ALL=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
@@ -17,8 +18,9 @@ Exit code: 0 equal or repaired, 1 differs, 2 not checked or not repaired."
 readonly KEPT=/var/lib/girginosvm/installer
 readonly UPDATE=/var/lib/girginosvm/update/request # exists while this host is being updated
 readonly RESULT=/run/girginosvm/file-check.json    # for girginosvm doctor
-# The content, type, owner and mode of files count. Times do not.
-readonly VERIFY=(--verify --nodeps --noscripts --nomtime --nosignature)
+readonly SHARED=/usr/share/girginosvm              # the deb makes its copies and links from this
+# The functions of the package manager begin with its name.
+if grep -qsxE 'ID="?debian"?' /etc/os-release; then readonly MANAGER=dpkg; else readonly MANAGER=rpm; fi
 
 action='' json='' release='' cluster_release='' bundle_release='' package='' reference=''
 changed=() missing=()
@@ -71,6 +73,91 @@ finish() {
     esac
 }
 
+# --- package managers ------------------------------------------------------------------------------------------------
+#
+# The comparisons add to $changed and $missing. The content, type, owner and mode of files count, and times do not.
+# Settings are the administrator's, and some hosts install no documentation.
+
+rpm_release() { rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm; }
+
+rpm_release_of() { rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE}' "$1"; }
+
+rpm_compare() {
+    local output line status=0 has_lines='' subject=(girginosvm)
+    [ -z "$package" ] || subject=(--package "$package")
+    output=$(rpm --verify --nodeps --noscripts --nomtime --nosignature "${subject[@]}" 2>&1) || status=$?
+    while IFS= read -r line; do
+        [[ $line =~ ^(missing|[SM5DLUGTP.?]{9})\ +([a-z]\ )?(/.*)$ ]] || continue
+        has_lines=yes
+        case ${BASH_REMATCH[1]}/${BASH_REMATCH[2]} in
+        */'c ' | missing/'d ') ;;
+        missing/*) missing+=("${BASH_REMATCH[3]}") ;;
+        *) changed+=("${BASH_REMATCH[3]}") ;;
+        esac
+    done <<<"$output"
+    [[ $status = 0 || -n $has_lines ]] || finish unchecked "rpm cannot compare the files: ${output:-exit code $status}"
+}
+
+# rpm replaces each file at once, and keeps changed settings. It refuses if a newer release was installed meanwhile.
+rpm_reinstall() { rpm --upgrade --replacepkgs --nodeps --noscripts --notriggers --nosignature "$package"; }
+
+dpkg_field() { dpkg-query --show --showformat="\${$1}" girginosvm; }
+
+dpkg_release() {
+    local state
+    state=$(dpkg_field db:Status-Status) || return
+    case $state in not-installed | config-files) echo "it is not installed" ;; *) dpkg_field Version ;; esac
+}
+
+dpkg_release_of() { dpkg-deb --field "$1" Version; }
+
+dpkg_note() {
+    if [[ -e $1 || -L $1 ]]; then
+        [[ " ${changed[*]} " == *" $1 "* ]] || changed+=("$1")
+    elif [[ $1 != /usr/share/doc/* && $1 != /usr/share/man/* ]]; then
+        missing+=("$1")
+    fi
+}
+
+# The database of dpkg knows only the contents of regular files, so tar compares the files with the kept package.
+dpkg_compare() {
+    local output line file status=0 has_lines=''
+    local pattern='^(tar: )?\.(/[^:]*[^:/])/?: (.*)$'
+    if [ -n "$package" ]; then
+        output=$({ dpkg-deb --fsys-tarfile "$package" | tar --compare --directory=/ --quoting-style=literal; } 2>&1)
+        status=$?
+        [[ $output != *dpkg-deb:* ]] || finish unchecked "dpkg cannot read the kept package: $output"
+    else
+        pattern='^(missing|[M5.?]{9}) +(/.*)()$' output=$(dpkg --verify girginosvm 2>&1) || status=$?
+    fi
+    while IFS= read -r line; do
+        [[ $line =~ $pattern ]] || continue
+        has_lines=yes file=${BASH_REMATCH[2]}
+        # Directories such as /usr/bin belong to all packages.
+        [[ ${BASH_REMATCH[3]} == 'Mod time differs' || $file != *girginosvm* ]] || dpkg_note "$file"
+    done <<<"$output"
+    [[ $status = 0 || -n $has_lines ]] || finish unchecked "dpkg cannot compare the files: ${output:-exit code $status}"
+    while IFS= read -r file; do
+        cmp --silent "$SHARED$file" "$file" || dpkg_note "$file"
+    done < <(find "$SHARED/etc" -type f -printf '/etc/%P\n' 2>/dev/null)
+    for file in /usr/local/bin/{error-correlate.sh,worker-artifact-healthcheck.sh}; do
+        [[ -e $file || -L $file ]] || missing+=("$file")
+    done
+}
+
+# dpkg replaces each file at once, and installs no older release here. But it leaves directories as they are, and
+# forgets that the package was held.
+dpkg_reinstall() {
+    local file wanted status=0
+    wanted=$(dpkg_field db:Status-Want)
+    GIRGINOSVM_NO_RESTART=1 dpkg --install --refuse-downgrade --force-depends "$package" </dev/null || status=$?
+    [ "$wanted" != hold ] || dpkg --set-selections <<<'girginosvm hold'
+    for file in "${changed[@]}"; do
+        [[ ! -d $file || -L $file ]] || install -d -o root -g root -m 0755 "$file"
+    done
+    return "$status"
+}
+
 # --- checks ----------------------------------------------------------------------------------------------------------
 
 read_arguments() {
@@ -102,45 +189,33 @@ take_turn() {
 }
 
 skip_while_packages_change() {
-    if [[ $(lslocks --notruncate --noheadings --output PATH) == *rpm.lock* ]]; then
+    local lock=rpm.lock
+    [ $MANAGER = rpm ] || lock=/var/lib/dpkg/lock
+    if [[ $(lslocks --notruncate --noheadings --output PATH) == *$lock* ]]; then
         changed=() missing=()
         finish skipped "another program is changing packages"
     fi
 }
 
-# Sets $package to the kept RPM of the installed release, if there is one. A damaged bundle is no reference.
+# Sets $package to the kept package of the installed release, if there is one. A damaged bundle is no reference.
 find_package() {
-    local name
+    local name pattern='-[0-9][^/]*\.rpm'
     [ -e $KEPT ] || return 0
-    name=$(grep -sxE -m 1 '[0-9a-f]{64}  packages/girginosvm-[0-9][^/]*\.rpm' $KEPT/SHA256SUMS)
+    [ $MANAGER = rpm ] || pattern='_[0-9][^/]*\.deb'
+    name=$(grep -sxE -m 1 "[0-9a-f]{64}  packages/girginosvm$pattern" $KEPT/SHA256SUMS)
     if ! ssh-keygen -q -Y verify -n girginosvm-bundle -I girginosvm -s $KEPT/SHA256SUMS.sig \
         -f <(echo "girginosvm $(cat $KEPT/signer.pub)") <$KEPT/SHA256SUMS ||
         ! (cd $KEPT && sha256sum --check --status --strict <<<"$name"); then
         return 1
     fi >/dev/null 2>&1
-    bundle_release=$(rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE}' "$KEPT/${name:66}") || return 1
+    bundle_release=$(${MANAGER}_release_of "$KEPT/${name:66}") || return 1
     [ "$bundle_release" != "$release" ] || package=$KEPT/${name:66}
 }
 
-# Sets $changed and $missing. Settings (c) are the administrator's, and some hosts install no documentation (d).
 compare_files() {
-    local output line status=0 has_lines=''
     changed=() missing=()
-    if [ -n "$package" ]; then
-        reference=bundle output=$(rpm "${VERIFY[@]}" --package "$package" 2>&1) || status=$?
-    else
-        reference=rpm-database output=$(rpm "${VERIFY[@]}" girginosvm 2>&1) || status=$?
-    fi
-    while IFS= read -r line; do
-        [[ $line =~ ^(missing|[SM5DLUGTP.?]{9})\ +([a-z]\ )?(/.*)$ ]] || continue
-        has_lines=yes
-        case ${BASH_REMATCH[1]}/${BASH_REMATCH[2]} in
-        */'c ' | missing/'d ') ;;
-        missing/*) missing+=("${BASH_REMATCH[3]}") ;;
-        *) changed+=("${BASH_REMATCH[3]}") ;;
-        esac
-    done <<<"$output"
-    [[ $status = 0 || -n $has_lines ]] || finish unchecked "rpm cannot compare the files: ${output:-exit code $status}"
+    if [ -n "$package" ]; then reference=bundle; else reference=$MANAGER-database; fi
+    ${MANAGER}_compare
 }
 
 count_differences() { echo $((${#changed[@]} + ${#missing[@]})); }
@@ -174,9 +249,10 @@ restart_services() {
 
 repair() {
     local output before_changed=("${changed[@]}") before_missing=("${missing[@]}")
-    # rpm replaces each file at once, and keeps changed settings. It refuses if a newer release was installed meanwhile.
-    output=$(rpm --upgrade --replacepkgs --nodeps --noscripts --notriggers --nosignature "$package" 2>&1) ||
-        finish unrepaired "rpm could not install the kept bundle: $output"
+    if ! output=$(${MANAGER}_reinstall 2>&1); then
+        skip_while_packages_change
+        finish unrepaired "$MANAGER could not install the kept bundle: $output"
+    fi
     compare_files
     [ "$(count_differences)" = 0 ] || finish unrepaired "files still differ after the kept bundle was installed again"
     changed=("${before_changed[@]}") missing=("${before_missing[@]}")
@@ -194,17 +270,17 @@ main() {
     read_arguments "$@"
     take_turn
     [ "$action" != --sync ] || different=unrepaired
-    release=$(rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm 2>&1 | sort -u | paste -sd ' ')
+    release=$(${MANAGER}_release 2>&1 | sort -u | paste -sd ' ')
     if [[ $release != [0-9]* || $release == *' '* ]]; then
         local answer=$release
         release=''
-        finish unchecked "rpm does not have exactly one release of girginosvm ($answer); $reinstall"
+        finish unchecked "$MANAGER does not have exactly one release of girginosvm ($answer); $reinstall"
     fi
     find_package || is_damaged=yes
     compare_files
 
     files="the files of girginosvm $release are those of the kept bundle"
-    [ -n "$package" ] || files="the files of girginosvm $release are those that rpm has installed"
+    [ -n "$package" ] || files="the files of girginosvm $release are those that $MANAGER has installed"
     if [ "$(count_differences)" != 0 ]; then
         skip_while_packages_change
         files="files of girginosvm $release differ: $(count_differences)"
@@ -212,6 +288,11 @@ main() {
         [ "$action" = --sync ] || finish differs "$files. Run: $0 --sync"
         repair
         state=repaired tries=30 files="files of girginosvm $release were installed again: $(count_differences)"
+    fi
+
+    if [[ $MANAGER = dpkg && $(dpkg_field db:Status-Status) =~ ^(half-|unpacked) ]]; then
+        skip_while_packages_change
+        finish unchecked "dpkg has not completed the installation of girginosvm $release; $reinstall"
     fi
 
     stage=bundle

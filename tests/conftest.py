@@ -36,7 +36,7 @@ INDEPENDENT_TESTS = (
 TARGET_TESTS = (
     "tests/drivers/",
     "tests/e2e/",
-    *(f"tests/integration/test_{name}.py" for name in ("diagnosis_scripts", "installer", "rpm")),
+    *(f"tests/integration/test_{name}.py" for name in ("diagnosis_scripts", "installer", "rpm", "deb")),
 )
 # These run on the machine itself as well, where the demo runs. Those of e2e give `make test` a real VM and a cluster.
 MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/e2e/test_vm.py", "tests/e2e/test_cluster.py")

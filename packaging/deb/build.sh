@@ -22,7 +22,8 @@ root=$work/root
 shared=$root/usr/share/girginosvm
 doc=$root/usr/share/doc/girginosvm
 # The first line of each file that postinst copies to /etc. All releases know their files by it, so it never changes.
-mark='# The package girginosvm replaces this file. Put your own changes into another one.'
+# It has the path, because an administrator may begin a file of their own with a copy of ours.
+mark() { echo "# The package girginosvm replaces $1. Put your own changes into another file."; }
 
 without_comments() { grep -v '^#' "packaging/deb/$1"; }
 
@@ -36,7 +37,7 @@ check_libraries() {
 }
 
 # SOURCE, and the TARGET below /etc.
-add_for_etc() { { echo "$mark"; cat "$1"; } | install -D -m 0644 /dev/stdin "$shared/etc/$2"; }
+add_for_etc() { { mark "/etc/$2"; cat "$1"; } | install -D -m 0644 /dev/stdin "$shared/etc/$2"; }
 
 move_to_debians_places() {
     mv "$root/usr/local/bin" "$shared/bin"
@@ -58,6 +59,7 @@ add_debians_files() {
         install -D -m 0644 "$file" "$root/usr/lib/systemd/system/$(basename "$file" .conf).service.d/debian.conf"
     done
     add_for_etc packaging/deb/apt.conf apt/apt.conf.d/50girginosvm
+    add_for_etc packaging/deb/needrestart.conf needrestart/conf.d/girginosvm.conf
     while read -r file; do
         add_for_etc "packaging/apparmor/$file" "apparmor.d/$file"
     done < <(find packaging/apparmor -type f -printf '%P\n')
@@ -78,7 +80,7 @@ write_control_files() {
     without_comments control | sed "s/@VERSION@/$version/; s/@SIZE@/$size/; s/@LIBRARIES@/$libraries/" |
         sed -z 's/,\n /, /g' >"$root/DEBIAN/control"
     for script in packaging/deb/scripts/*; do
-        sed "s/@MARK@/$mark/; s/@FIREWALLD_CHECKSUM@/$firewalld/; s/@SETTINGS_CHECKSUM@/$settings/" "$script" |
+        sed "s/@MARK@/$(mark \$file)/; s/@FIREWALLD_CHECKSUM@/$firewalld/; s/@SETTINGS_CHECKSUM@/$settings/" "$script" |
             install -m 0755 /dev/stdin "$root/DEBIAN/${script##*/}"
     done
     (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)

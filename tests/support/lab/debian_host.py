@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from tests.support.lab import machine
+from tests.support.lab import installable, machine
 from tests.support.lab.almalinux_host import ProductHost
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError
@@ -27,9 +27,18 @@ chroot . sh -ec '
     dpkg --configure --pending
     patchelf --remove-needed libcurl.so.4 "$(realpath /usr/lib/x86_64-linux-gnu/libvirt.so.0)"'
 rm -r tmp/apparmor* etc/sysctl.d/50-redhat.conf usr/sbin/policy-rc.d
+# It cannot reach Debian's repositories, so apt does not know them.
+: >etc/apt/sources.list
+rm -f var/lib/apt/lists/*_*
 echo force-unsafe-io >etc/dpkg/dpkg.cfg.d/lab
 systemctl --quiet --root=. enable libvirtd.service virtlogd.service libvirt-guests.service remote-fs.target
 """
+
+
+def lintian_errors(package: Path) -> list[str]:
+    """Return the errors that the lintian of this machine reports for a package."""
+    command = machine.on_machine("lintian", "--allow-root", "--fail-on=none", "--display-level==error", package)
+    return [line for line in installable.run(*command).splitlines() if not line.startswith("N:")]
 
 
 class DebianHost(ProductHost):
@@ -50,5 +59,5 @@ class DebianHost(ProductHost):
             copy.unlink()
 
     def apt(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        """Run apt-get without the recommended packages that the host lacks, since it cannot download them."""
-        return self.run("apt-get", "--yes", "--no-install-recommends", *arguments, timeout=300, stdin="")
+        """Run apt-get, with nobody to answer a question."""
+        return self.run("apt-get", "--yes", *arguments, timeout=300, stdin="")

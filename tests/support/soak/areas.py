@@ -21,7 +21,7 @@ AREAS = {
     "host_routines host_turns power_failure",
     "backup": "backup kept_changes restore restic archive disaster destination worst_day returning_host recoveries",
     "transfer": "import export conver remote_source",
-    "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "
+    "administration": "update upgrade release install rpm deb packaging compiled air_gap selftest service module dcim "
     "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal host_run new_debian",
     "monitoring": "alert metrics prometheus load diagnos doctor first_hour node_log support_bundle storage_health "
     "balanc",

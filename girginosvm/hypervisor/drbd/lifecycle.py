@@ -89,8 +89,9 @@ async def _adjust(resources: Resources, spec: ReplicaSpec, version: int) -> None
             peers = [f"--max-peers={_COPIES_OF_METADATA}"] if version >= 9 else []
             check(spec, await resources.drbdadm(spec.vm, "create-md", *peers, f"{spec.vm}/{disk.number}"))
     if version < 9 and resource is not None and resource.connections:
-        await net_options.prepare_adjust(resources, spec)
-    result = await resources.drbdadm(spec.vm, "adjust", spec.vm)
+        result = await net_options.adjust(resources, spec)
+    else:
+        result = await resources.drbdadm(spec.vm, "adjust", spec.vm)
     # DRBD 8.4 does all the rest for a copy that is alone, and then reports that.
     if len(spec.nodes) > 1 or "without knowing my peer" not in result.err:
         check(spec, result)
@@ -106,6 +107,7 @@ async def remove(resources: Resources, vm: str) -> None:
         check(applied.spec, await run("drbdsetup", "down", vm))
     await _detach(applied.spec.disks)
     resources.owed_connections.discard(vm)
+    resources.renewals.pop(vm, None)
     resources.resizes.pop(vm, None)
     resources.extensions.pop(vm, None)
     for suffix in ("conf", "res", "fencing", "connected", "discards", "json"):  # the last is needed to repeat this

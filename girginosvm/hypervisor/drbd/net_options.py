@@ -11,12 +11,14 @@ a second, before it authenticates again.
 
 from __future__ import annotations
 
+import contextlib
 import shlex
+from collections.abc import Iterator
 
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.hypervisor.drbd import status
 from girginosvm.hypervisor.drbd.resources import DRBDADM_TIMEOUT_S, Resources, check
-from girginosvm.hypervisor.process import run
+from girginosvm.hypervisor.process import ProcessResult, run
 
 
 async def set_two_primaries(resources: Resources, spec: ReplicaSpec, *, allowed: bool) -> None:
@@ -34,24 +36,34 @@ async def set_two_primaries(resources: Resources, spec: ReplicaSpec, *, allowed:
         check(spec, await resources.drbdadm(vm, "net-options", option, vm))
     elif state == "connecting" or vm in resources.owed_connections:
         resources.owed_connections.add(vm)
-        await _drop(resources, spec)
-        check(spec, await resources.drbdadm(vm, "connect", option, vm))
+        with _renewal(resources, vm):
+            await _drop(resources, spec)
+            check(spec, await resources.drbdadm(vm, "connect", option, vm))
     resources.owed_connections.discard(vm)
 
 
-async def prepare_adjust(resources: Resources, spec: ReplicaSpec) -> None:
-    """Leave no ``net-options`` to ``drbdadm adjust`` of DRBD 8.4, which would run it at any moment.
-
-    ``adjust`` makes a dropped connection again.
-    """
-    planned = await resources.drbdadm(spec.vm, "--dry-run", "adjust", spec.vm)
-    for line in planned.out.splitlines():
-        if line.split()[1:2] != ["net-options"]:
-            continue
-        if await _connection_state(spec) == "connected":
-            check(spec, await run("drbdsetup", *shlex.split(line)[1:], timeout_s=DRBDADM_TIMEOUT_S))
-        else:
+async def adjust(resources: Resources, spec: ReplicaSpec) -> ProcessResult:
+    """Run ``drbdadm adjust`` of DRBD 8.4, but leave no ``net-options`` to it, which it would run at any moment."""
+    vm = spec.vm
+    planned = await resources.drbdadm(vm, "--dry-run", "adjust", vm)
+    change = next((line for line in planned.out.splitlines() if line.split()[1:2] == ["net-options"]), "")
+    if change and await _connection_state(spec) != "connected":
+        with _renewal(resources, vm):
             await _drop(resources, spec)
+            return await resources.drbdadm(vm, "adjust", vm)  # it makes the connection again
+    if change:
+        check(spec, await run("drbdsetup", *shlex.split(change)[1:], timeout_s=DRBDADM_TIMEOUT_S))
+    return await resources.drbdadm(vm, "adjust", vm)
+
+
+@contextlib.contextmanager
+def _renewal(resources: Resources, vm: str) -> Iterator[None]:
+    """Keep the connection from being observed as `off`, which the cluster takes for copies that differ."""
+    resources.renewals[vm] += 1
+    try:
+        yield
+    finally:
+        resources.renewals[vm] += 1
 
 
 async def _connection_state(spec: ReplicaSpec) -> str:

@@ -20,9 +20,21 @@ _RETRY_S: Final = 2.0
 
 async def describe_all(resources: Resources) -> tuple[ObservedReplica, ...]:
     """Return the state of each resource that this driver has set up, in order of VM."""
+    before = resources.renewals.copy()
     found = await resources.status()
+    renewed = {vm for vm, count in resources.renewals.items() if count % 2 or count != before[vm]}
     ours = ((vm, resources.applied(vm)) for vm in sorted(found))
-    return tuple(_describe(resources, applied, found[vm]) for vm, applied in ours if applied is not None)
+    replicas = (_describe(resources, applied, found[vm]) for vm, applied in ours if applied is not None)
+    return tuple(_still_connecting(replica) if replica.vm in renewed else replica for replica in replicas)
+
+
+def _still_connecting(replica: ObservedReplica) -> ObservedReplica:
+    """A connection that is dropped only to get new options has not given up."""
+    peers = tuple(
+        msgspec.structs.replace(peer, connection="connecting") if peer.connection == "off" else peer
+        for peer in replica.peers
+    )
+    return msgspec.structs.replace(replica, peers=peers)
 
 
 def _describe(resources: Resources, applied: Applied, resource: status.ResourceStatus) -> ObservedReplica:

@@ -11,7 +11,7 @@ import asyncio
 import os
 import re
 import socket
-from collections import defaultdict
+from collections import Counter, defaultdict
 from pathlib import Path
 from typing import Final
 
@@ -48,6 +48,8 @@ class Resources:
         self.extensions: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         # The VMs whose connection was dropped only to change its options. After a restart the agent connects all.
         self.owed_connections: set[str] = set()
+        # For each VM, how often such a renewal has begun or ended. The number is odd while one runs.
+        self.renewals: Counter[str] = Counter()
 
     async def _read_status(self) -> dict[str, status.ResourceStatus]:
         """Return all resources of this host by name, also those of others."""

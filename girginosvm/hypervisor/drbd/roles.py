@@ -50,7 +50,7 @@ async def allow_two_primaries(resources: Resources, vm: str, *, allowed: bool) -
     if kernel_module.loaded_version() < 9:
         await net_options.set_two_primaries(resources, spec, allowed=allowed)
         return
-    if "connecting" in connections:
+    if "connecting" in connections:  # a change would wait for the end of a handshake
         shown = await run("drbdsetup", "show", vm)  # it leaves defaults out
         if not shown.code and ("allow-two-primaries" in shown.out) == allowed:
             return

@@ -129,3 +129,20 @@ async def test_failed_connection_is_repeated_unless_a_takeover_has_cut_it(kernel
         await driver.disconnect("v")
     await driver.allow_two_primaries("v", allowed=False)
     assert kernel.connection == connection
+
+
+@pytest.mark.parametrize("adjusts", [False, True])
+async def test_renewed_connection_is_never_observed_as_off(kernel, driver, monkeypatch, adjusts):
+    seen = []
+
+    async def run_and_observe(*argv, **options):
+        result = await kernel.run(*argv, **options)
+        seen.append((kernel.connection, (await driver.observe())[0].connection))
+        return result
+
+    monkeypatch.setattr(resources, "run", run_and_observe)
+    kernel.two_primaries = True
+    await (driver.ensure(SPEC) if adjusts else driver.allow_two_primaries("v", allowed=False))
+    assert set(seen) == {("StandAlone", "connecting"), ("WFConnection", "connecting")}
+    kernel.connection = "StandAlone"
+    assert (await driver.observe())[0].connection == "off"

@@ -32,7 +32,9 @@ async def host_firewall_facts(
     try:
         tables = await foreign_rules.read_tables(is_ipv6=is_ipv6)
         is_flushed = not config.witness and await _is_flushed()
-    except (HostError, ValueError):  # a witness needs no nft, and other checks report that of a node
+    except HostError:  # a witness needs no nft, and other checks report that of a node
+        return None
+    except (ValueError, TypeError, KeyError):  # a rule in an unknown form must not end the other checks
         return None
     needed = [PortRange("tcp", port.number, port.number) for port in listening]
     needed += [] if is_alone else _ports_between_nodes(config)

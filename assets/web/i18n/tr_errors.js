@@ -1447,6 +1447,7 @@ export default {
   "expected OLD=NEW, once for each network, and not {value}": "her ağ için bir kez ESKİ=YENİ biçimi bekleniyordu; verilen: {value}",
   "plan {plan} is missing or has another size; the VM keeps its size without a plan": "{plan} planı yok ya da boyutu farklı; sanal makine plansız olarak kendi boyutunu korur",
   "security group {name} is missing; the VM is in no group, and has their former rules as its own": "{name} güvenlik grubu yok; sanal makine hiçbir gruba üye olmaz, grupların eski kurallarını kendi kuralları olarak alır",
+  "the platform of node {node} lacks the machine type {name}; the VM gets that of a new VM": "{node} düğümünün platformunda {name} makine türü yok; yeni sanal makinelerin makine türü kullanılır",
   "no node offers the machine type {name}; the VM gets that of a new VM": "{name} makine türünü sunan düğüm yok; yeni sanal makinelerin makine türü kullanılır",
   "no node offers the CPU model {name}; the VM gets that of a new VM": "{name} işlemci modelini sunan düğüm yok; yeni sanal makinelerin işlemci modeli kullanılır",
   "its disks were replicated; to have that again: girginosvm ha prepare {name}": "diskleri replike ediliyordu; yeniden replike etmek için: girginosvm ha protect {name}",

@@ -27,7 +27,7 @@ from girginosvm.features.vm.order.locations import within_location_of
 from girginosvm.features.vm.passthrough.allocation import with_devices
 from girginosvm.features.vm.placement_rule.service import with_rules
 from girginosvm.features.vm.vm.records import Vm, nics_of
-from girginosvm.features.vm.vm.requirements import with_processor, with_requirements
+from girginosvm.features.vm.vm.requirements import with_platform, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -104,7 +104,9 @@ def _request(
     )
     request = within_location_of(db, request, vm.id)
     request = with_requirements(db, request, spec.options, pinnings.demand_of(db, vm), vm.id)
-    return with_processor(db, request, processors.get_settings(db, vm.id))
+    settings = processors.get_settings(db, vm.id)
+    request = with_processor(db, request, settings)
+    return with_platform(db, request, vm.node) if settings.machine_type else request
 
 
 def _required_node(db: Reader | Tx, backup: StoredBackup, chosen: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -30,6 +31,7 @@ from girginosvm.features.backup.vm_restore.some_disks import lacking_disks
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest, PoolSpace
+from girginosvm.features.cluster.node.platforms import nodes_unlike
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.allocation import Demand
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
@@ -145,6 +147,9 @@ def _fit_into_cluster(
         if adapted := adapt(db, spec):
             spec = adapted[0]
             remarks.append(adapted[1])
+    if adapted := _adapt_to_platform(db, spec, request.node):
+        spec = adapted[0]
+        remarks.append(adapted[1])
     if returns and spec.is_replicated and not wishes.is_saved_in(spec.settings):
         remarks.append(
             phrase("its disks were replicated; to have that again: girginosvm ha prepare {name}", name=spec.name)
@@ -383,6 +388,19 @@ def _adapt_machine_type(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message]
     return replace(spec, machine_type=""), remark
 
 
+def _adapt_to_platform(db: Reader | Tx, spec: VmSpec, node: str) -> tuple[VmSpec, Message] | None:
+    """Give up a machine type that only another platform than that of the named node offers."""
+    others = nodes_unlike(db, node) if node else {}
+    if not others or _is_offered(db, ProcessorSettings(machine_type=spec.machine_type), except_by=others):
+        return None
+    remark = phrase(
+        "the platform of node {node} lacks the machine type {name}; the VM gets that of a new VM",
+        node=nodes.node_name(db, node),
+        name=spec.machine_type,
+    )
+    return replace(spec, machine_type=""), remark
+
+
 def _adapt_cpu_model(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:
     if _is_offered(db, ProcessorSettings(cpu_model=spec.cpu_model)):
         return None
@@ -390,7 +408,7 @@ def _adapt_cpu_model(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | 
     return replace(spec, cpu_model=processors.default_model(db)), remark
 
 
-def _is_offered(db: Reader | Tx, settings: ProcessorSettings) -> bool:
+def _is_offered(db: Reader | Tx, settings: ProcessorSettings, except_by: Collection[str] = ()) -> bool:
     unsuitable = processors.unsuitable_nodes(db, settings)
     sql = "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) ORDER BY id"
-    return not unsuitable or any(node not in unsuitable for node in db.column(sql))
+    return not unsuitable or any(node not in unsuitable and node not in except_by for node in db.column(sql))

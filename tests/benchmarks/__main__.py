@@ -50,6 +50,7 @@ from tests.benchmarks import (
     single_node_commits,
     startup,
     update,
+    update_packages,
     vm_backup,
     vm_boot,
     vm_changes,
@@ -98,7 +99,8 @@ BENCHMARKS = {
     "events": "the newest events and operations with ten times the history; a change beside 50 streams of teams",
     "import": "a disk file, beside qemu-img convert; the last pass over SSH; a real guest, beside guestfish",
     "hosts": "three hosts patched, beside a script; encryption between nodes, beside WireGuard by hand",
-    "update": "an update of three hosts, beside the same by hand; a failed update; the alert for a lost node",
+    "update": "an update of three hosts with the deb, beside the same with the RPM",
+    "rollback": "an update with the RPM, beside the same by hand; its rollback; a failed update; a lost node's alert",
 }
 # The benchmarks in the order in which they run. The first ones get a folder, and the others start labs.
 _IN_FOLDER = (
@@ -140,7 +142,8 @@ _WITHOUT_FOLDER = (
     ("import", import_file),
     ("import", import_pause),
     ("import", import_guest),
-    ("update", update),
+    ("update", update_packages),
+    ("rollback", update),
     ("hosts", host_upgrade),
     ("hosts", encryption),
 )

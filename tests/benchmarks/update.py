@@ -34,7 +34,8 @@ def measure() -> None:
     subprocess.run([CHECKOUT / "build/target/run.sh", "python", "-m", __name__], cwd=CHECKOUT, check=True)
 
 
-def _cost(cluster: UpdateCluster, guest: str, action: Callable[[], object], release: str) -> Cost:
+def cost_of(cluster: UpdateCluster, guest: str, action: Callable[[], object], release: str) -> Cost:
+    """Measure an action, after which all hosts have to run this release."""
     with cluster.pinging(guest) as lost, Writers(cluster.hosts, interval_s=0.1) as writers:
         began_s = time.monotonic()
         action()
@@ -80,11 +81,11 @@ def main() -> None:
             cluster.start()
             guest = cluster.start_guest(guest_image.tiny_image())
             apply = ("apply", "--backup", "--file")
-            failed = _cost(cluster, guest, lambda: cluster.update(*apply, bundle_path(BROKEN), code=9), OLD)
+            failed = cost_of(cluster, guest, lambda: cluster.update(*apply, bundle_path(BROKEN), code=9), OLD)
             cluster.update("rollback")
-            update = _cost(cluster, guest, lambda: cluster.update(*apply, bundle_path(NEW)), NEW)
-            rollback = _cost(cluster, guest, lambda: cluster.update("rollback"), OLD)
-            by_hand = _cost(cluster, guest, lambda: _upgrade_by_hand(cluster), NEW)
+            update = cost_of(cluster, guest, lambda: cluster.update(*apply, bundle_path(NEW)), NEW)
+            rollback = cost_of(cluster, guest, lambda: cluster.update("rollback"), OLD)
+            by_hand = cost_of(cluster, guest, lambda: _upgrade_by_hand(cluster), NEW)
             alert_s = _time_until_alert_s(cluster)
     print_row(
         "update of three nodes, with backup and 30 s of watch for each",

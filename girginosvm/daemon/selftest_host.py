@@ -1,4 +1,4 @@
-"""``girginosvm selftest --host``: lets the node test its host with a small VM, and adds what SELinux has denied.
+"""``girginosvm selftest --host``: lets the node test its host with a small VM, and adds what was denied meanwhile.
 
 The running agent does the work (the feature ``selftest``), so it meets the restrictions of its service, and the VM is
 deleted even if this process is killed.
@@ -6,6 +6,7 @@ deleted even if this process is killed.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 import time
@@ -15,8 +16,11 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.errors import HostError
 from girginosvm.features.administration.selftest.requests import SelftestReport, SelftestStep
 from girginosvm.hypervisor import selinux, selinux_denials
+from girginosvm.hypervisor.apparmor import confinement
+from girginosvm.hypervisor.apparmor import denials as apparmor_denials
 
 _TIMEOUT_S: Final = 900
 _MAX_DENIALS: Final = 20
@@ -25,6 +29,8 @@ _LABELS: Final = {"ok": "ok", "warn": "warning", "fail": "FAILED", "postponed": 
 _EXIT_CODES: Final = {"fail": 1, "postponed": 7, "skipped": 5}
 _INTERRUPTED: Final = 130
 _SELINUX_ADVICE: Final = "restorecon -R /var/lib/girginosvm /run/girginosvm; ausearch -m avc -ts recent | audit2why"
+_APPARMOR_ADVICE: Final = f"girginosvm doctor; {apparmor_denials.SEARCH_COMMAND}"
+_ADVICE: Final = {"SELinux denied": _SELINUX_ADVICE, "AppArmor denied": _APPARMOR_ADVICE}
 
 
 def run(root: str) -> int:
@@ -45,8 +51,26 @@ def run(root: str) -> int:
         hint = "an older release still runs: systemctl restart girginosvm-raft girginosvm" if is_older else error.hint
         _print(f"the host was not tested: {error.detail}; next: {hint}")
         return int(error.exit_code)
-    denials = check_selinux(selinux.mode(), selinux_denials.log_path(), started_s)
-    return print_report(report.steps, denials)
+    if confinement.is_enabled():
+        return print_report(report.steps, check_apparmor(started_s))
+    return print_report(report.steps, check_selinux(selinux.mode(), selinux_denials.log_path(), started_s))
+
+
+def check_apparmor(started_s: float) -> list[SelftestStep]:
+    """Return a line about AppArmor, and before it one for each denial since this time, those of VMs first."""
+    try:
+        found = asyncio.run(apparmor_denials.read_since(started_s))
+    except HostError as error:
+        says = f"cannot read its denials: {error.detail}"
+        return [SelftestStep("AppArmor", "warn", says, apparmor_denials.SEARCH_COMMAND)]
+    if not found:
+        return [SelftestStep("AppArmor", "ok", "nothing was denied")]
+    lines = []
+    for denial in sorted(found, key=lambda denial: (not denial.concerns_vms, not denial.enforced))[:_MAX_DENIALS]:
+        name = "AppArmor denied" if denial.enforced else "AppArmor only logged"
+        lines.append(SelftestStep(name if denial.concerns_vms else "AppArmor, other programs", "warn", denial.text))
+    summary = f"different denials during the test: {len(found)}"
+    return [*lines, SelftestStep("AppArmor", "warn", summary, _APPARMOR_ADVICE)]
 
 
 def check_selinux(mode: str, log: Path, started_s: float) -> list[SelftestStep]:
@@ -83,11 +107,11 @@ def print_report(steps: list[SelftestStep], denials: list[SelftestStep]) -> int:
         has_warnings = any(step.state == "warn" for step in (*steps, *denials))
         _print(f"this host runs VMs{', but see the warnings' if has_warnings else ''}")
         return 0
-    denied = next((step.says for step in denials if step.name == "SELinux denied"), "")
+    denied = next((step for step in denials if step.name in _ADVICE), None)
     if stop.state != "fail":
         _print(f"the host was not tested: {stop.says}{_next(stop.next)}")
     elif denied:
-        _print(f"step {stop.name} failed: {stop.says}; SELinux denied: {denied}{_next(_SELINUX_ADVICE)}")
+        _print(f"step {stop.name} failed: {stop.says}; {denied.name}: {denied.says}{_next(_ADVICE[denied.name])}")
     else:
         _print(f"step {stop.name} failed: {stop.says}{_next(stop.next)}")
     return _EXIT_CODES[stop.state]

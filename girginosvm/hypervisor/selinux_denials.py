@@ -52,14 +52,20 @@ def log_path(settings: Path = _SETTINGS) -> Path:
 def read_since(log: Path, start_s: float) -> AuditLog:
     """Return what was logged since this time, also if the log was rotated meanwhile. Raises OSError."""
     records, denials = 0, []
+    for record_type, text in records_since(log, start_s):
+        records += 1
+        if denial := _parse(record_type, text):
+            denials.append(denial)
+    return AuditLog(records, tuple(dict.fromkeys(denials)))
+
+
+def records_since(log: Path, start_s: float) -> Iterator[tuple[str, str]]:
+    """Yield the type and the text of each record since this time. Raises OSError."""
     for line in _lines(log):
         record = _RECORD.match(line)
         if record and int(record["time_s"]) >= int(start_s):
-            records += 1
             # auditd appends its own interpretation after a group separator.
-            if denial := _parse(record["type"], record["text"].partition("\x1d")[0]):
-                denials.append(denial)
-    return AuditLog(records, tuple(dict.fromkeys(denials)))
+            yield record["type"], record["text"].partition("\x1d")[0]
 
 
 def _lines(log: Path) -> Iterator[str]:
@@ -72,24 +78,25 @@ def _lines(log: Path) -> Iterator[str]:
 def _parse(record_type: str, text: str) -> Denial | None:
     concerns_vms = bool(_OF_VMS.search(text))
     if record_type in _ERROR_TYPES:
-        return Denial(_printable(text), enforced=True, concerns_vms=concerns_vms)
+        return Denial(printable(text), enforced=True, concerns_vms=concerns_vms)
     denied = _DENIED.search(text)
     if record_type not in ("AVC", "USER_AVC") or not denied:
         return None
     fields = dict(_FIELD.findall(text, denied.end()))
-    program = _decode(fields.get("comm") or fields.get("exe", "")) or "a program"
-    target = f"{fields.get('tclass', '')} {_decode(fields.get('path') or fields.get('name', ''))}".strip()
+    program = decode(fields.get("comm") or fields.get("exe", "")) or "a program"
+    target = f"{fields.get('tclass', '')} {decode(fields.get('path') or fields.get('name', ''))}".strip()
     source_type, target_type = type_of(fields.get("scontext", "")), type_of(fields.get("tcontext", ""))
     description = f"{program} ({source_type}) may not {{ {denied[1]} }} {target} ({target_type})"
-    return Denial(_printable(description), enforced=fields.get("permissive") != "1", concerns_vms=concerns_vms)
+    return Denial(printable(description), enforced=fields.get("permissive") != "1", concerns_vms=concerns_vms)
 
 
-def _decode(value: str) -> str:
-    """A name is in quotes, or in hexadecimal digits if it has a space or another special character."""
+def decode(value: str) -> str:
+    """Return a name of a record. It is in quotes, or in hexadecimal digits if it has a special character."""
     with contextlib.suppress(ValueError):
         return bytes.fromhex(value).decode(errors="replace")
     return value.strip('"')
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
+    """Return the text with a question mark for each character that a terminal would not show."""
     return "".join(letter if letter.isprintable() else "?" for letter in text)

@@ -48,6 +48,7 @@ PROGRAMS = (
     "virsh",
     "dnf",
     "apt",
+    "dpkg-reconfigure",
     "timedatectl",
     "restorecon",
     "semanage",

@@ -41,6 +41,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
         f"{resource}-missing" for resource in REGISTRY.resolvers
     ],
     ("daemon/tenants/backend.py", "f'{resource}-missing'"): [f"{each}-missing" for each in REGISTRY.tenant_resolvers],
+    ("hypervisor/apparmor/denials.py", "error.code"): [],  # that of libvirt's error
     ("hypervisor/converter/disk_server.py", "code"): ["disk-full", "volume-failed"],
     ("hypervisor/libvirt/connection.py", "code"): ["domain-missing", "libvirt-unreachable", "libvirt-refused"],
     ("daemon/raft_process/recovery.py", "verdict.code"): [

@@ -1495,6 +1495,7 @@ export default {
   "checked.clock": "Clock",
   "checked.libvirt": "libvirt",
   "checked.selinux": "SELinux",
+  "checked.apparmor": "AppArmor",
   "checked.shutdown": "Shutdown of the host",
   "checked.machines": "VMs",
   "checked.failover": "Failover",

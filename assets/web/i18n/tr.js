@@ -1495,6 +1495,7 @@ export default {
   "checked.clock": "Saat",
   "checked.libvirt": "libvirt",
   "checked.selinux": "SELinux",
+  "checked.apparmor": "AppArmor",
   "checked.shutdown": "Sunucunun kapatılması",
   "checked.machines": "Sanal makineler",
   "checked.failover": "Yük devretme",

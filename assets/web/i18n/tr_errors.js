@@ -3165,6 +3165,8 @@ export default {
   "VMs run with {acceleration}": "sanal makineler {acceleration} ile çalışıyor",
   "SELinux is {mode}; its denials matter only if another step has failed": "{mode} durumunda; engellemeleri yalnızca başka bir adım başarısız olduysa önemlidir",
   "SELinux is {mode}, and has denied nothing": "{mode} durumunda ve hiçbir şeyi engellemedi",
+  "this host uses AppArmor instead; its denials matter only if another step has failed": "bu sunucu onun yerine AppArmor kullanıyor; engellemeleri yalnızca başka bir adım başarısız olduysa önemlidir",
+  "this host uses AppArmor instead, which has denied nothing": "bu sunucu onun yerine AppArmor kullanıyor ve AppArmor hiçbir şeyi engellemedi",
   "no other node both has this pool and accepts new VMs": "havuza sahip olup sanal makine alabilecek başka düğüm yok",
   "check how it is mounted, and look for errors of its disk: findmnt; dmesg": "nasıl bağlandığını ve diskinde hata olup olmadığını denetleyin: findmnt; dmesg",
   "the pool cannot take disks: {why}": "havuzda disk oluşturulamıyor: {why}",

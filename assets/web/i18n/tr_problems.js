@@ -138,6 +138,7 @@ export default {
   "title.out-of-memory": "Sunucunun belleği tükendi",
   "title.script-missing": "Böyle bir betik yok",
   "title.selinux-denied": "SELinux, QEMU veya libvirt'in bir erişimini engelledi",
+  "title.apparmor-denied": "AppArmor, QEMU veya libvirt'in bir erişimini engelledi",
   "title.service-failed": "Bir servis hatayla sonlandı",
   "title.split-brain": "Replike edilen disklerin kopyaları birbirinden ayrıştı",
   "title.tenant-exists": "Müşterinin bu kullanıcısı zaten var",

@@ -161,6 +161,7 @@ export default {
   "{1}: libvirt did not answer within {2} s": "libvirt {2} sn içinde yanıt vermedi",
   "{1}: the connection was closed": "libvirt bağlantısı kapandı",
   "{1}: too many earlier libvirt calls have not finished": "bitmemiş çok fazla libvirt çağrısı var",
+  "{1}; AppArmor denied: {2}": "{1}; AppArmor şu erişimi engelledi: {2}",
   "{1}; choose a new bridge": "{1}; yeni bir köprü seçin",
   "{1}; name the network card in the setting uplink": "{1}; ağ kartını uplink ayarında belirtin",
   "{1}; repeat the command, or stop the VM first": "{1}; komutu tekrarlayın ya da önce sanal makineyi kapatın",

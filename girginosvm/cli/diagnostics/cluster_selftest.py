@@ -99,11 +99,13 @@ def _follow(client: Client, console: Console, invocation: Invocation, run_id: st
 
 
 def step_lines(step: dict[str, Any]) -> Iterator[str]:
-    """Yield the line of a step, and below it the denials of SELinux and what to do."""
+    """Yield the line of a step, and below it the denials of SELinux or AppArmor, and what to do."""
     place = f"{step['node']} -> {step['peer']}" if step["peer"] else step["node"] or "cluster"
     title = " ".join(filter(None, (_STEPS.get(step["step"], step["step"]), step["subject"])))
     yield ": ".join(filter(None, (place, title, _STATES.get(step["state"], step["state"]), step["says"])))
-    yield from (f"    SELinux denied: {denial}" for denial in step["denials"])
+    for denial in step["denials"]:
+        text = denial.removeprefix("AppArmor: ")
+        yield f"    {'SELinux' if text == denial else 'AppArmor'} denied: {text}"
     if step["next"]:
         yield f"    next: {step['next']}"
 

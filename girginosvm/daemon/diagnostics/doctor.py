@@ -22,6 +22,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.quorum import build_quorum, collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
+from girginosvm.daemon.diagnostics.apparmor_facts import apparmor_facts
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
 from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
 from girginosvm.daemon.diagnostics.guest_storage_facts import guest_storage_facts
@@ -242,6 +243,7 @@ class Doctor:
         return msgspec.structs.replace(
             await with_host_network(found, self._context),
             oversized_user_data=await oversized_user_data(self._context),
+            apparmor=await apparmor_facts(self._config, self._context.clock.wall_ms()),
             shutdown_units=await shutdown_facts(self._config),
             center_backup=await center_backup_facts(self._context),
             guest_storage=await guest_storage_facts(self._context, expected.pool_directories),

@@ -21,6 +21,7 @@ import libvirt
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DomainEvent
+from girginosvm.hypervisor.apparmor import denials
 from girginosvm.hypervisor.libvirt.states import event_name
 
 AnswerT = TypeVar("AnswerT")
@@ -171,13 +172,14 @@ class LibvirtConnection:
         except BaseException:
             release()
             raise
+        began_s = time.time()
         try:
             return await self._run_in_thread(action, lambda: work(connection), timeout_s, release)
         except libvirt.libvirtError as error:
             if error.get_error_code() in _CONNECTION_ERRORS or not _is_alive(connection):
                 self._on_lost(connection)
                 raise HostError("libvirt-unreachable", f"{action}: {error.get_error_message()}") from error
-            raise to_problem(error, action) from error
+            raise await denials.with_cause(to_problem(error, action), began_s) from error
 
     async def _take_slot(self) -> asyncio.Semaphore:
         """Wait for the turn of a call, and return the semaphore that it has acquired."""
@@ -219,7 +221,7 @@ class LibvirtConnection:
 
         pool = ThreadPoolExecutor(1, thread_name_prefix="libvirt-separate")
         self._loop = asyncio.get_running_loop()
-        call = pool.submit(run)
+        began_s, call = time.time(), pool.submit(run)
         call.add_done_callback(lambda _: self._in_event_loop(on_finished))
         try:
             async with asyncio.timeout(timeout_s):
@@ -227,7 +229,7 @@ class LibvirtConnection:
         except TimeoutError as error:
             raise HostError("libvirt-timeout", f"{action}: libvirt did not answer within {timeout_s:g} s") from error
         except libvirt.libvirtError as error:
-            raise to_problem(error, action) from error
+            raise await denials.with_cause(to_problem(error, action), began_s) from error
         finally:
             pool.shutdown(wait=False)
 

@@ -10,8 +10,10 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.probes import ProbePath
 from girginosvm.hypervisor import selinux, selinux_denials
+from girginosvm.hypervisor.apparmor import confinement
+from girginosvm.hypervisor.apparmor import denials as apparmor_denials
 from girginosvm.hypervisor.trial import guest, paths
-from girginosvm.hypervisor.trial.interface import Denials, FrameProbe, GuestAnswer, GuestRequest, PathFacts
+from girginosvm.hypervisor.trial.interface import APPARMOR, Denials, FrameProbe, GuestAnswer, GuestRequest, PathFacts
 from girginosvm.hypervisor.vm_drivers import Consoles
 
 _LETTERS: Final = {"read": "r", "screen": "r", "write": "w", "flush": "s"}
@@ -61,6 +63,9 @@ class HostTrials:
 
     async def denials(self, since_s: float) -> Denials:
         """See ``Trials``."""
+        if confinement.is_enabled():
+            denied = await apparmor_denials.read_since(since_s)
+            return Denials(APPARMOR, tuple(f"{APPARMOR}: {denial.text}" for denial in denied if denial.concerns_vms))
         if (mode := selinux.mode()) == "disabled":
             return Denials(mode)
         log = selinux_denials.log_path()

@@ -48,8 +48,13 @@ class PathFacts(msgspec.Struct, frozen=True, kw_only=True):
     delay_us: int
 
 
+APPARMOR: Final = "AppArmor"
+
+
 class Denials(msgspec.Struct, frozen=True):
-    """The ``mode`` of SELinux, and what it has denied to VMs, libvirt and girginosvm, or would have if it enforced."""
+    """The ``mode`` of SELinux, and what it has denied to VMs, libvirt and girginosvm, or would have if it enforced.
+
+    On a host with AppArmor, ``mode`` is ``APPARMOR``, and each text begins with that word."""
 
     mode: str
     texts: tuple[str, ...] = ()

@@ -96,7 +96,9 @@ function stepLine(step, withNode) {
       { class: "grow" },
       h("b", { class: "strong" }, parts.filter(Boolean).join(" · ")),
       serverText(step.said, step.says, "secondary"),
-      step.denials.map((denial) => h("p", { class: "muted" }, "SELinux: ", h("code", {}, denial))),
+      step.denials.map((denial) =>
+        h("p", { class: "muted" }, denial.startsWith("AppArmor: ") ? "" : "SELinux: ", h("code", {}, denial)),
+      ),
       serverText(step.next_said, step.next, "muted"),
     ),
   );

@@ -200,6 +200,12 @@ CAUSES: Final = (
         ),
     ),
     Cause(
+        code="apparmor-denied",
+        is_critical=False,
+        next="girginosvm doctor",
+        patterns=((Writer.AUDIT, r'apparmor="DENIED" .* profile="(?:libvirt|virt-aa-helper|virtqemud|swtpm)'),),
+    ),
+    Cause(
         code="clock-jumped",
         is_critical=False,
         next="chronyc tracking",

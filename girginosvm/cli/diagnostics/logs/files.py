@@ -31,7 +31,7 @@ def read_qemu_logs(root: str, findings: Findings) -> Source:
 
 
 def read_audit_log(root: str, findings: Findings) -> Source:
-    """Examine what SELinux has denied."""
+    """Examine what SELinux or AppArmor has denied."""
     source = Source("audit log")
     log = Path(root, str(selinux_denials.log_path(Path(root, "etc/audit/auditd.conf"))).lstrip("/"))
 

@@ -36,7 +36,7 @@ _FIELDS: Final = "--output-fields=MESSAGE,_TRANSPORT,_PID,_SYSTEMD_UNIT,_SYSTEMD
 _TIMEOUT_S: Final = 3600
 _STALL_S: Final = 60
 _MAX_MESSAGE_BYTES: Final = 2000
-# Without auditd, the kernel logs the records of SELinux.
+# Without auditd, the kernel logs the records of SELinux and AppArmor.
 _AUDIT_RECORD: Final = re.compile(r"audit: type=1400 audit\([\d.:]+\): ")
 _DETAILS: Final = ("detail", "reason", "fault", "error", "doing", "path")
 

@@ -28,6 +28,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network.records import Network
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.hypervisor.trial.interface import APPARMOR
 
 _Work = Callable[[], Awaitable[Message]]
 
@@ -86,6 +87,10 @@ class NodePart:
             found = await self._context.host.trials.denials(self.runner.started_s)
         except HostError as error:
             raise StepError("left-out", error.cause, "journalctl -b --grep 'avc: +denied'") from error
+        if found.mode == APPARMOR and found.texts:
+            return phrase("this host uses AppArmor instead; its denials matter only if another step has failed")
+        if found.mode == APPARMOR:
+            return phrase("this host uses AppArmor instead, which has denied nothing")
         if found.texts:
             return phrase("SELinux is {mode}; its denials matter only if another step has failed", mode=found.mode)
         return phrase("SELinux is {mode}, and has denied nothing", mode=found.mode)

@@ -58,6 +58,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]] | Stored, ...]] = (
     cluster.check_clock,
     node.check_hypervisor,
     node.check_selinux,
+    node.check_apparmor,
     check_files,
     node.check_shutdown,
     node.check_orphan_domains,

@@ -123,6 +123,16 @@ class WrongLabel(msgspec.Struct, frozen=True):
     expected_type: str
 
 
+class AppArmor(msgspec.Struct, frozen=True, kw_only=True):
+    """``unconfined`` has the names of running domains, and ``denied`` the denials of the last hour, the newest last."""
+
+    is_enabled: bool = True
+    is_used_by_libvirt: bool = True
+    missing_rules: tuple[str, ...] = ()  # paths
+    unconfined: tuple[str, ...] = ()
+    denied: tuple[str, ...] = ()
+
+
 class ShutdownUnits(msgspec.Struct, frozen=True):
     """The units of systemd that act on guests when the host goes off."""
 
@@ -217,6 +227,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     log_ahead_ms: int = 0  # how far the newest entry's time is ahead of this node's clock
     hypervisor: Hypervisor | None = None
     wrong_labels: tuple[WrongLabel, ...] | None = None  # None: the host has no SELinux
+    apparmor: AppArmor | None = None  # None: the host does not use it
     shutdown_units: ShutdownUnits | None = None  # None: the host has no systemd, or no guests
     file_check: FileCheck | None = None  # None: it has not run yet
     orphan_domains: tuple[OrphanDomain, ...] | None = None  # the running ones first

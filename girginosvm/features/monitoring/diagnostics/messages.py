@@ -136,6 +136,12 @@ MESSAGES: Final = {
     "tables.ok": "the kernel's tables of connections and neighbours have room",
     "selinux.label": "{path} has the SELinux type {type} instead of {expected}, so VMs that use it do not start",
     "selinux.ok": "all directories that VMs use have the right SELinux types",
+    "apparmor.off": "AppArmor is off, so it does not keep one guest from the disks of another",
+    "apparmor.unused": "libvirt does not use AppArmor, so guests are not confined",
+    "apparmor.rules": "{path} is missing, so AppArmor denies backups and migrations",
+    "apparmor.unconfined": "these guests run without an enforced AppArmor profile: {names}",
+    "apparmor.denied": "AppArmor has denied an access in the last hour: {denial}",
+    "apparmor.ok": "AppArmor confines all guests",
     "machines.twice": "{domain} ({id}) is running on this host, but belongs to {name}: the VM may be running twice, "
     "which damages its disks if they are shared",
     "machines.elsewhere": "{domain} ({id}) is defined on this host, but belongs to {name}: do not start it here",
@@ -335,6 +341,17 @@ ADVICE: Final = {
     "tables.raise": "sysctl -w {name}={wanted}",
     "selinux.fixed": "restorecon -R {path}",
     "selinux.pool": "semanage fcontext -a -t {expected} '{path}(/.*)?'; restorecon -R {path}",
+    "apparmor.boot": (
+        "remove apparmor=0 and security= from the kernel's options in /etc/default/grub, run update-grub, and reboot"
+    ),
+    "apparmor.libvirt": (
+        "remove security_driver from /etc/libvirt/qemu.conf, and run: systemctl restart apparmor libvirtd"
+    ),
+    "apparmor.reinstall": "dpkg-reconfigure girginosvm",
+    "apparmor.restart": (
+        "remove security_default_confined from /etc/libvirt/qemu.conf if it is set, and stop and start these VMs"
+    ),
+    "apparmor.log": "journalctl -b --grep 'apparmor=.DENIED'",
     "machines.twice": "girginosvm vm show {id}; if the copy on this host is the wrong one: virsh destroy {domain}; "
     "virsh undefine --nvram {domain}",
     "machines.elsewhere": "girginosvm vm show {id}; if the copy on this host is not needed: virsh undefine --nvram "

@@ -211,6 +211,27 @@ def check_selinux(facts: Facts) -> list[Check]:
     return results or [check_result("selinux", "ok", "selinux.ok")]
 
 
+def check_apparmor(facts: Facts) -> list[Check]:
+    """AppArmor confines each guest, and lets it use its own files and sockets."""
+    found = facts.apparmor
+    if found is None:
+        return []
+    if not found.is_enabled:
+        return [check_result("apparmor", "warn", "apparmor.off", "apparmor.boot")]
+    if not found.is_used_by_libvirt:
+        return [check_result("apparmor", "warn", "apparmor.unused", "apparmor.libvirt")]
+    results = [
+        check_result("apparmor", "fail", "apparmor.rules", "apparmor.reinstall", path=path)
+        for path in found.missing_rules
+    ]
+    if found.unconfined:
+        names = ", ".join(found.unconfined[:5]) + (", ..." if found.unconfined[5:] else "")
+        results.append(check_result("apparmor", "warn", "apparmor.unconfined", "apparmor.restart", names=names))
+    if found.denied:
+        results.append(check_result("apparmor", "warn", "apparmor.denied", "apparmor.log", denial=found.denied[-1]))
+    return results or [check_result("apparmor", "ok", "apparmor.ok")]
+
+
 def check_shutdown(facts: Facts) -> list[Check]:
     """Guests are shut down with the host, and only girginosvm starts them again."""
     units = facts.shutdown_units

@@ -123,6 +123,13 @@ LINES = {
     "disk-stalled": ((SERVICE, "raft.flush-hangs: "),),
     "no-leader": ((SERVICE, "raft.no-leader: this node has had no leader for 10 s"),),
     "selinux-denied": ((AUDIT, AVC),),
+    "apparmor-denied": (
+        (
+            AUDIT,
+            'apparmor="DENIED" operation="mknod" class="file" profile="libvirt-5e1f7e57-0000-4000-8000-000000000000" '
+            'name="/run/girginosvm/vm/a.nic0" pid=70 comm="qemu-system-x86" requested_mask="c" denied_mask="c"',
+        ),
+    ),
     "clock-jumped": (
         (CHRONY, "System clock was stepped by 60954.902717 seconds"),
         (CHRONY, "Backward time jump detected!"),

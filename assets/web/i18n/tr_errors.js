@@ -2058,7 +2058,7 @@ export default {
   "node {name} has mounted the directory {path} too, so both copies would be one file; give each node a directory of its own": "{path} dizinini {name} düğümü de bağlamış; iki kopya tek bir dosya olurdu. Her düğüme ayrı bir dizin verin",
   "cannot find the address of {host}: {reason}": "{host} sunucusunun adresi bulunamıyor: {reason}",
   // features/vm/schedule
-  "{name}= is not supported; write only the times, in UTC": "{name}= desteklenmiyor; yalnızca zamanları, UTC olarak yazın",
+  "{name}= is not supported; write only the times, and give a time zone with --schedule-zone": "{name}= desteklenmiyor; yalnızca zamanları yazın, saat dilimini --schedule-zone ile verin",
   "random times with ~ are not supported; choose a fixed one": "~ ile rastgele zaman desteklenmiyor; sabit bir zaman seçin",
   "{form} is not supported; write five fields, or one of {forms}": "{form} desteklenmiyor; beş alan ya da şunlardan birini yazın: {forms}",
   "nothing may follow {form}": "{form} ifadesinden sonra başka bir şey yazılamaz",

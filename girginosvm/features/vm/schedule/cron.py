@@ -94,7 +94,12 @@ def to_stored_form(text: str) -> str:
     """
     words = text.split()
     if variable := _VARIABLE.match(text):
-        raise ValueError(phrase("{name}= is not supported; write only the times, in UTC", name=variable[1]))
+        raise ValueError(
+            phrase(
+                "{name}= is not supported; write only the times, and give a time zone with --schedule-zone",
+                name=variable[1],
+            )
+        )
     if words and words[0].startswith("@"):
         return _stored_short_form(words)
     if "~" in text:

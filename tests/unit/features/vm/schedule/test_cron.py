@@ -87,7 +87,7 @@ def test_forms_of_crontab_are_stored_as_older_releases_read_them(cluster, cron, 
     [
         ("@reboot", "@reboot is not supported.*@midnight"),
         ("@every 5m", "@every is not supported"),
-        ("CRON_TZ=Europe/Istanbul 0 3 * * *", "CRON_TZ= is not supported.*UTC"),
+        ("CRON_TZ=Europe/Istanbul 0 3 * * *", "CRON_TZ= is not supported.*--schedule-zone"),
         ("TZ=UTC @daily", "TZ= is not supported"),
         ("0~30 3 * * *", "random times"),
         ("*/90 * * * *", "step 90"),

@@ -4493,7 +4493,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/packages/check',
         'kind': 'command',
         'summary': 'Let all hosts look for newer packages now',
-        'doc': 'Each host contacts the repositories that its dnf is set up for, and installs nothing. `node list --packages` shows a host as `checking` until it has its result.',
+        'doc': 'Each host contacts the repositories that its dnf or apt is set up for, and installs nothing. `node list --packages` shows a host as `checking` until it has its result.',
         'positionals': [],
         'examples': [
             'girginosvm node upgrade --check',
@@ -4657,7 +4657,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'nodes', 'help': 'Nodes.', 'flag': 'nodes', 'type': 'list', 'item': 'str', 'ref': 'member'},
             {'name': 'all', 'help': 'All nodes, witnesses included.', 'flag': 'all', 'type': 'bool', 'default': False},
             {'name': 'security', 'help': 'Only security updates.', 'flag': 'security', 'type': 'bool', 'default': False},
-            {'name': 'exclude', 'help': 'Leave these packages out: names or patterns, as for dnf.', 'flag': 'exclude', 'type': 'list', 'item': 'str', 'separated': True},
+            {'name': 'exclude', 'help': 'Leave these packages out: names, or patterns as in a shell.', 'flag': 'exclude', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'reboot_only', 'help': 'Install nothing; reboot the hosts that need it.', 'flag': 'reboot-only', 'type': 'bool', 'default': False},
             {'name': 'at', 'help': 'Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00. The default time zone is UTC.', 'flag': 'at', 'type': 'str', 'default': ''},
             {'name': 'stop_unmovable', 'help': 'VMs that cannot move are shut down with their host, and start again after its boot.', 'flag': 'stop-unmovable', 'type': 'bool', 'default': False},
@@ -4683,7 +4683,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'GET',
         'path': '/v1/nodes/{node}/upgrade-output',
         'kind': 'query',
-        'summary': 'Show what dnf has written on a host in the last upgrade',
+        'summary': 'Show what the package manager has written on a host in the last upgrade',
         'doc': 'The output is stored on the host, so the host must be reachable.',
         'positionals': ['node'],
         'examples': [

@@ -1,6 +1,6 @@
 """Packages that require others, minor releases, kernels of other names, and settings of dnf.
 
-The tests with ``host`` run on the fake host, and with the real dnf.
+The tests with ``dnf_host`` run on the fake host, and with the real dnf.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import pytest
 
 from girginosvm.features.administration.host_packages.choice_records import Choice
 from girginosvm.features.administration.host_run.package_choice import UpgradeOptions, choose, without_uninstallable
-from tests.drivers.test_package_upgrades import KERNEL, MODULE, OPENSSL, host, real, run  # noqa: F401
+from tests.drivers.test_package_upgrades import KERNEL, MODULE, OPENSSL, dnf_host, real, run  # noqa: F401
 from tests.support.lab.package_repository import CORRECTED_KERNEL, KERNELS, kernel_of, package
 
 # ruff: noqa: F811 - the fixtures are imported
@@ -43,7 +43,8 @@ def add_settings(real, text: str) -> None:
         file.write(text)
 
 
-async def test_security_updates_are_installed_while_the_module_is_ahead_of_the_distribution(host):
+async def test_security_updates_are_installed_while_the_module_is_ahead_of_the_distribution(dnf_host):
+    host = dnf_host
     host.publish(CORRECTED_KERNEL, package("openssl", is_security=True), MODULE)
     check = await run(host, "check")
     choice = choose(check.packages, UpgradeOptions(security=True), check.software, Choice())
@@ -59,7 +60,8 @@ async def test_security_updates_are_installed_while_the_module_is_ahead_of_the_d
     assert [await host.driver.drbd_problem(kernel) for kernel in (KERNELS[0], software.newest_kernel)] == ["", ""]
 
 
-async def test_requirement_is_brought_along_unless_it_is_missing_or_excluded(host):
+async def test_requirement_is_brought_along_unless_it_is_missing_or_excluded(dnf_host):
+    host = dnf_host
     host.publish(HTOP, KERNEL, MODULE)
     result = await run(host, "download", HTOP, MODULE, exclude=("kernel*",))
     assert (result.packages, "nothing provides hwloc-libs" in reasons(result)["htop"]) == ((), True)
@@ -72,7 +74,8 @@ async def test_requirement_is_brought_along_unless_it_is_missing_or_excluded(hos
     assert (software.check.waiting, software.newest_kernel) == ((), KERNELS[1])
 
 
-async def test_module_of_a_minor_release_takes_drbd_from_the_default_kernel_and_the_way_back_is_named(host):
+async def test_module_of_a_minor_release_takes_drbd_from_the_default_kernel_and_the_way_back_is_named(dnf_host):
+    host = dnf_host
     host.publish(KERNEL, MODULE)
     software = (await run(host, "install", KERNEL, MODULE)).software
     assert (software.default_kernel, software.drbd_module) == (KERNELS[0], MODULE.version)
@@ -80,7 +83,8 @@ async def test_module_of_a_minor_release_takes_drbd_from_the_default_kernel_and_
     assert "first run: dnf downgrade 'kmod-drbd9x-*-*.el10_0.*'" in await host.driver.drbd_problem(KERNELS[0])
 
 
-async def test_kernel_of_another_name_is_followed_and_the_usual_one_is_not(host):
+async def test_kernel_of_another_name_is_followed_and_the_usual_one_is_not(dnf_host):
+    host = dnf_host
     old, new = package("kernel-ml-core", 0), package("kernel-ml-core")
     host.boot_by_hand(old)
     host.publish(KERNEL, new)

@@ -1,4 +1,7 @@
-"""The driver ``Packages`` on the fake host, and with real dnf, rpm and systemd."""
+"""The driver ``Packages`` on the fake host, and with real systemd and real dnf or apt.
+
+The tests with ``host`` run on all four, and name packages as AlmaLinux does. test_apt_upgrades.py has the rest of apt.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +15,9 @@ from girginosvm.core.host.package_types import JobResult, Package, PackageJob
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.packages.driver import HostPackages
 from girginosvm.hypervisor.packages.fake import FakePackages
+from tests.support.lab import deb_repository, package_repository
 from tests.support.lab.namespaces import wait_until
-from tests.support.lab.package_host import PackageHost
+from tests.support.lab.package_host import AptHost, PackageHost
 from tests.support.lab.package_repository import INSTALLED, KERNELS, package, requirements
 
 KERNEL, MODULE, OPENSSL, TZDATA = map(package, ("kernel-core", "kmod-drbd9x", "openssl", "tzdata"))
@@ -25,7 +29,7 @@ class RealHost(PackageHost):
     async def begin_installation(self, *packages: Package, hold_at: str) -> None:
         (self.files / f"hold-{hold_at}").touch()
         await self.driver.request(PackageJob("held", "install", packages))
-        wait_until((self.files / "held").exists, 60, f"rpm to reach {hold_at}")
+        wait_until((self.files / "held").exists, 60, f"the installation to reach {hold_at}")
 
     def release(self) -> None:
         for file in self.files.glob("hold-*"):
@@ -42,7 +46,13 @@ class RealHost(PackageHost):
         self.run("rm", "-r", "/srv/repository")
 
 
+class RealAptHost(AptHost, RealHost):
+    pass
+
+
 class FakeHost:
+    repository = package_repository
+
     def __init__(self, state: FakeHostState) -> None:
         self.driver = FakePackages(state)
         self.reset = self.driver.boot
@@ -81,17 +91,64 @@ class FakeHost:
             setattr(system, name, value)
 
 
+class FakeAptHost(FakeHost):
+    repository = deb_repository
+
+    def __init__(self, state: FakeHostState) -> None:
+        super().__init__(state)
+        installed = {name: deb_repository.package(name, 0).version for name in deb_repository.INSTALLED}
+        self.driver.use_apt(deb_repository.KERNELS[0], installed)
+
+    def publish(self, *packages: Package) -> None:
+        for each in deb_repository.with_images(packages):
+            self.driver.publish(each, requires=deb_repository.requirements(each))
+            with self.driver.edit() as system:
+                system.conflicts[each.full_name] = deb_repository.CONFLICTS.get(each.name, "")
+
+    def lose_repository(self) -> None:
+        self._set("failures", {"check": "The repository no longer has a Release file"})
+
+
+def open_host(request, tmp_path):
+    """The host of the kind in the fixture's parameter."""
+    if request.param.startswith("real"):
+        return request.getfixturevalue(request.param.replace("-", "_"))
+    return (FakeAptHost if request.param == "fake-apt" else FakeHost)(FakeHostState(tmp_path / "host.json"))
+
+
+def kinds(*names: str):
+    return [pytest.param(name, marks=[pytest.mark.host] * name.startswith("real")) for name in names]
+
+
+def by_manager(host, *, dnf, apt):
+    return apt if host.repository is deb_repository else dnf
+
+
+@pytest.fixture
+def real_apt():
+    with RealAptHost() as host:
+        yield host
+
+
+@pytest.fixture(params=kinds("real", "real-apt"))
+def any_real(request, tmp_path):
+    return open_host(request, tmp_path)
+
+
+@pytest.fixture(params=kinds("fake", "real"))
+def dnf_host(request, tmp_path):
+    return open_host(request, tmp_path)
+
+
 @pytest.fixture
 def real():
     with RealHost() as host:
         yield host
 
 
-@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.host)])
+@pytest.fixture(params=kinds("fake", "real", "fake-apt", "real-apt"))
 def host(request, tmp_path):
-    return (
-        FakeHost(FakeHostState(tmp_path / "host.json")) if request.param == "fake" else request.getfixturevalue("real")
-    )
+    return open_host(request, tmp_path)
 
 
 async def end_of(host, job_id: str) -> JobResult:
@@ -113,54 +170,62 @@ def listed(packages) -> list[tuple[str, str, str]]:
 
 
 async def test_check_lists_the_newest_versions_and_keeps_them_when_the_repository_is_lost(host):
+    package = host.repository.package
     assert (await host.driver.observe()).check.at_ms == 0
     others = (package("girginosvm"), package("editor"), package("tzdata", 0, is_security=True))
-    host.publish(package("openssl", is_security=True), package("openssl", 2), TZDATA, *others)
+    host.publish(package("openssl", is_security=True), package("openssl", 2), package("tzdata"), *others)
     waiting = (await run(host, "check")).packages
     assert listed(waiting) == [("openssl", "1.0-1", "1.2-1"), ("tzdata", "1.0-1", "1.1-1")]
     assert [each.is_security for each in waiting] == [True, False]
     host.lose_repository()
     await run(host, "check", expected="failed")
     check = (await host.driver.observe()).check
-    assert (check.waiting, "Failed to download metadata" in check.error) == (waiting, True)
+    reason = by_manager(host, dnf="Failed to download metadata", apt="no longer has a Release file")
+    assert (check.waiting, reason in check.error) == (waiting, True)
 
 
 async def test_exactly_the_named_versions_are_installed_or_none(host):
+    package = host.repository.package
+    libc = package("glibc").name
     never = (package("girginosvm"), package("editor"))
-    host.publish(OPENSSL, package("openssl", 2), TZDATA, package("glibc"), *never)
+    host.publish(package("openssl"), package("openssl", 2), package("tzdata"), package("glibc"), *never)
     await run(host, "check")
     missing = package("tzdata", 2)
-    assert missing.full_name in (await run(host, "install", OPENSSL, missing, expected="failed")).reason
+    assert missing.full_name in (await run(host, "install", package("openssl"), missing, expected="failed")).reason
     for action in ("download", "install"):
-        result = await run(host, action, OPENSSL, package("glibc"), *never)
-        assert listed(result.packages) == [("glibc", "1.0-1", "1.1-1"), ("openssl", "1.0-1", "1.1-1")]
-    assert "Complete!" in result.output
+        result = await run(host, action, package("openssl"), package("glibc"), *never)
+        assert listed(result.packages) == [(libc, "1.0-1", "1.1-1"), ("openssl", "1.0-1", "1.1-1")]
+    assert by_manager(host, dnf="Complete!", apt="Setting up openssl") in result.output
     software = await host.driver.observe()
     assert listed(software.check.waiting) == [("openssl", "1.1-1", "1.2-1"), ("tzdata", "1.0-1", "1.1-1")]
-    assert (software.reboot_reasons, software.damage) == (("glibc",), "")
+    assert (software.reboot_reasons, software.damage) == ((libc,), "")
     assert (await run(host, "install", package("openssl", 0))).packages == ()
     assert await host.driver.result("unknown") is None
 
 
 async def test_new_kernel_is_booted_once_until_it_is_kept(host):
+    package, (_, new, absent) = host.repository.package, host.repository.KERNELS
     driver, old = host.driver, (await host.driver.observe()).running_kernel
-    host.publish(KERNEL, MODULE)
-    await run(host, "install", KERNEL)
+    host.publish(package("kernel-core"))
+    await run(host, "install", package("kernel-core"))
     assert await driver.drbd_problem(old) == ""
-    assert f"not installed for the kernel {NEW_KERNEL}" in await driver.drbd_problem(NEW_KERNEL)
-    await run(host, "install", MODULE)
-    assert await driver.drbd_problem(NEW_KERNEL) == ""
+    if by_manager(host, dnf=True, apt=False):  # Debian's kernel has the module
+        assert f"not installed for the kernel {new}" in await driver.drbd_problem(new)
+        host.publish(MODULE)
+        await run(host, "download", MODULE)
+        await run(host, "install", MODULE)
+    assert await driver.drbd_problem(new) == ""
     first = await driver.observe()
     with pytest.raises(HostError, match="no boot entry"):
-        await driver.reboot(first.boot_id, KERNELS[2])
-    for expected in ((old, ("kernel-core",)), (NEW_KERNEL, ())):
-        await driver.reboot((await driver.observe()).boot_id, NEW_KERNEL)
+        await driver.reboot(first.boot_id, absent)
+    for expected in ((old, (package("kernel-core").name,)), (new, ())):
+        await driver.reboot((await driver.observe()).boot_id, new)
         host.finish_reboot()
         await driver.reboot(first.boot_id)  # a repeated call has no effect
         software = await driver.observe()
-        assert (software.running_kernel, software.default_kernel) == (NEW_KERNEL, old)
-        assert software.tried_kernel == NEW_KERNEL
-        if expected[0] == NEW_KERNEL:
+        assert (software.running_kernel, software.default_kernel) == (new, old)
+        assert software.tried_kernel == new
+        if expected[0] == new:
             await driver.keep_running_kernel()
         host.reset()
         software = await driver.observe()
@@ -169,11 +234,16 @@ async def test_new_kernel_is_booted_once_until_it_is_kept(host):
 
 @pytest.mark.parametrize("step", ["pre-kernel-core", "posttrans-kernel-core"])
 async def test_power_failure_in_a_transaction_boots_the_old_kernel_and_names_the_damage(host, step):
-    packages = (package("glibc"), KERNEL, OPENSSL)
+    package = host.repository.package
+    packages = (package("glibc"), package("kernel-core"), package("openssl"))
     host.publish(*packages)
     await host.begin_installation(*packages, hold_at=step)
     result, before = await host.driver.result("held"), await host.driver.observe()
-    assert (result.state, "Dependencies resolved" in result.output, before.damage) == ("running", True, "")
+    assert (
+        result.state,
+        by_manager(host, dnf="Dependencies resolved", apt="Reading package lists") in result.output,
+        before.damage,
+    ) == ("running", True, "")
     with pytest.raises(HostError, match="is installing"):
         await host.driver.reboot(before.boot_id)
     host.reset()
@@ -181,12 +251,19 @@ async def test_power_failure_in_a_transaction_boots_the_old_kernel_and_names_the
     await host.driver.request(PackageJob("held", "install", packages))
     assert (await host.driver.result("held")).state == "interrupted"
     after = await host.driver.observe()
-    assert (after.running_kernel, "glibc" in after.damage) == (before.running_kernel, True)
+    assert (after.running_kernel, by_manager(host, dnf="glibc", apt="linux-image-6") in after.damage) == (
+        before.running_kernel,
+        True,
+    )
     assert (await run(host, "install", *packages, expected="failed")).reason == after.damage
     host.repair(after.damage)
     await run(host, "install", *packages)
     after = await host.driver.observe()
-    assert (after.damage, after.newest_kernel, after.default_kernel) == ("", NEW_KERNEL, before.running_kernel)
+    assert (after.damage, after.newest_kernel, after.default_kernel) == (
+        "",
+        host.repository.KERNELS[1],
+        before.running_kernel,
+    )
 
 
 @pytest.mark.host
@@ -205,19 +282,21 @@ async def test_interruption_before_the_first_record_is_damage_only_if_a_file_has
 
 
 @pytest.mark.host
-async def test_service_that_is_killed_at_its_record_leaves_the_old_packages(real):
-    real.publish(OPENSSL)
+async def test_service_that_is_killed_at_its_record_leaves_the_old_packages(any_real):
+    real, package = any_real, any_real.repository.package
+    real.publish(package("openssl"))
     real.run("systemctl", "set-environment", "GIRGINOSVM_POINTS_FUSE=/fuse")
     for point in PACKAGE_FAILPOINTS:
         (real.files / "fuse").write_text(point)
-        await run(real, "install", OPENSSL, expected="interrupted")
-    assert listed((await run(real, "install", OPENSSL)).packages) == [("openssl", "1.0-1", "1.1-1")]
+        await run(real, "install", package("openssl"), expected="interrupted")
+    assert listed((await run(real, "install", package("openssl"))).packages) == [("openssl", "1.0-1", "1.1-1")]
 
 
 @pytest.mark.host
-async def test_installation_outlives_its_socket_and_delays_a_shutdown(real):
-    real.publish(OPENSSL)
-    await real.begin_installation(OPENSSL, hold_at="pre-openssl")
+async def test_installation_outlives_its_socket_and_delays_a_shutdown(any_real):
+    real, package = any_real, any_real.repository.package
+    real.publish(package("openssl"))
+    await real.begin_installation(package("openssl"), hold_at="pre-openssl")
     real.run("systemctl", "restart", "girginosvm-packages.socket")
     assert real.run("systemctl", "is-active", "girginosvm-packages@*").stdout == "active\n"
     real.run("systemctl", "--no-block", "reboot")
@@ -231,18 +310,27 @@ async def test_installation_outlives_its_socket_and_delays_a_shutdown(real):
 
 
 @pytest.mark.host
-async def test_successor_replaces_its_package_and_a_running_qemu_counts_as_old(real):
-    real.publish(package("qemu-kvm-core"), package("timezones", 2), TZDATA)
+async def test_running_qemu_counts_as_old_once_its_file_is_replaced(any_real):
+    real, package = any_real, any_real.repository.package
+    real.publish(package("qemu-kvm-core"))
     real.run("systemd-run", "--unit=guest", "--service-type=exec", "/usr/libexec/qemu-kvm", "600")
     pid = int(real.run("systemctl", "show", "-P", "MainPID", "guest").stdout)
     (folder := real.files / "run/libvirt/qemu").mkdir(parents=True)
     (folder / "web.xml").write_text(f"<domstatus pid='{pid}'><domain><uuid>web</uuid></domain></domstatus>")
     waiting = (await run(real, "check")).packages
-    assert listed(waiting) == [("qemu-kvm-core", "7.2.0-1", "7.3.0-1"), ("timezones", "", "1.2-1")]
+    assert [each.full_name for each in waiting] == [package("qemu-kvm-core").full_name]
     assert (await real.driver.observe()).vms_with_old_qemu == ()
     await run(real, "install", *waiting)
     software = await real.driver.observe()
     assert (software.vms_with_old_qemu, software.check.waiting, software.reboot_reasons) == (("web",), (), ())
+
+
+@pytest.mark.host
+async def test_successor_replaces_its_package(real):
+    real.publish(package("timezones", 2), TZDATA)
+    waiting = (await run(real, "check")).packages
+    assert listed(waiting) == [("timezones", "", "1.2-1")]
+    assert (await run(real, "install", *waiting)).software.check.waiting == ()
 
 
 @pytest.mark.host
@@ -286,10 +374,12 @@ async def test_bad_name_unsuitable_grub_and_missing_initramfs_are_refused(real):
 
 
 @pytest.mark.host
-async def test_reboot_is_refused_while_an_administrator_runs_dnf(real):
-    real.publish(KERNEL, MODULE)
-    (real.files / "hold-posttrans-kmod-drbd9x").touch()
-    real.run("systemd-run", "dnf", "-y", "upgrade")
+async def test_reboot_is_refused_while_an_administrator_installs_packages(any_real):
+    real, package = any_real, any_real.repository.package
+    real.publish(package("kernel-core"))
+    (real.files / "hold-posttrans-kernel-core").touch()
+    command = by_manager(real, dnf="dnf -y upgrade", apt="apt-get update && apt-get -y dist-upgrade")
+    real.run("systemd-run", "sh", "-c", command)
     wait_until((real.files / "held").exists, 60, "the last script")
     with pytest.raises(HostError, match="is installing"):
         await real.driver.reboot((await real.driver.observe()).boot_id)

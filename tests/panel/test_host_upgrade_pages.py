@@ -91,7 +91,7 @@ def test_upgrade_is_planned_paused_stopped_by_a_kernel_and_resumed(open_panel: O
     expect(steps).to_contain_text(["Installing packages", "Waiting for its turn", "Waiting for its turn"])
     faults += check(page, "hosts-running")
     decide(page, "Pause…", "is paused")
-    press(page, "Output of dnf on n2")
+    press(page, "Package log of n2")
     expect(page.locator("dialog pre")).to_have_text(re.compile(r"resolved\.$"))
     with packages_of(nodes["n2"]).edit() as system:
         system.hold = ""

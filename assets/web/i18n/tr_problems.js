@@ -206,7 +206,7 @@ export default {
   "title.host-run-stalled": "Sunucu güncellemesi, yeniden başlatması ya da değişikliği çok uzun süre bekledi",
   "title.host-incomplete": "Güncelleme, yeniden başlatma ya da değişiklikten sonra sunucuda eksikler var",
   "title.host-unhealthy": "Sunucu testi geçemedi",
-  "title.host-upgrade-failed": "Bir sunucuda dnf başarısız oldu",
+  "title.host-upgrade-failed": "Bir sunucuda paket yöneticisi başarısız oldu",
   "title.id-ambiguous": "Birden çok kimlik bu karakterlerle başlıyor",
   "title.idempotency-mismatch": "Idempotency-Key başka bir istekte kullanılmış",
   "title.identity-broken": "Düğümün kimlik dosyası zarar görmüş",

@@ -31,7 +31,7 @@ const TABS = [
   ["network/groups", "sg.all", "security firewall"],
   ["network/history", "history.title", "addresses"],
   ["network/hosts", "net.hosts", "interfaces cards bond bridge mtu replication address"],
-  ["updates/hosts", "update.hosts", "packages patches upgrade kernel dnf poweroff"],
+  ["updates/hosts", "update.hosts", "packages patches upgrade kernel dnf apt poweroff"],
   ["cluster", "checked.encryption", "encryption wireguard"],
   ["storage/health", "palette.disk-health", "disks smart raid"],
   ["backups/status", "backups.tab.status", "overdue"],

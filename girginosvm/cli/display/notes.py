@@ -84,7 +84,7 @@ def result_warnings(command: str, result: Any) -> list[str]:
     if command == "node upgrade status":
         return left_out_lines(result)
     if command == "node packages":
-        return _package_warnings(result.get("hosts", []))
+        return _package_warnings(result.get("hosts", [])) + _held_packages(result.get("packages", []))
     if command == "backup site list":
         return [f"Warning: {site['problem']}" for site in result.get("items", ()) if site.get("problem")]
     return []
@@ -121,6 +121,11 @@ def _package_warnings(hosts: list[dict[str, Any]]) -> list[str]:
     if any(host["state"] in ("unchecked", "needs-reboot") and not host["checked_at"] for host in hosts):
         lines.append("Not all hosts have looked for newer packages yet: girginosvm node upgrade --check")
     return lines
+
+
+def _held_packages(packages: list[dict[str, Any]]) -> list[str]:
+    held = [f"{package['name']} ({', '.join(package['nodes'])})" for package in packages if package.get("held")]
+    return [f"No run upgrades these held packages until you use apt-mark unhold: {', '.join(held)}"] if held else []
 
 
 _DELETIONS: Final = {

@@ -37,9 +37,11 @@ def host_log(invocation: Invocation, client: Client, console: Console, answer: A
 
 
 def upgrade_output(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
-    """Print what dnf has written."""
+    """Print what dnf or apt has written."""
     console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in answer["lines"])
-    _print_notes(console, "" if answer["lines"] else "dnf wrote no output when this host was last part of a run.")
+    _print_notes(
+        console, "" if answer["lines"] else "The package manager wrote no output when this host was last part of a run."
+    )
 
 
 def downtime(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:

@@ -21,14 +21,22 @@ _REBOOT_PACKAGES: Final = (
     "linux-firmware",
     "amd-ucode-firmware",
     "microcode_ctl",
+    # Debian's names, where they differ:
+    "libc6",
+    "firmware-*",
+    "amd64-microcode",
+    "intel-microcode",
 )
 _QEMU_PACKAGES: Final = ("qemu-kvm*", "qemu-system-*")
+# RPM has other names for all of these.
+_DEBIAN_ARCHITECTURES: Final = ("all", "amd64", "i386", "x32", "arm64", "armel", "armhf", "ppc64el")
 
-# These words become arguments of dnf, so none can be an option, a pattern or a path.
+# These words become arguments of dnf or apt, so none can be an option, a pattern or a path.
 _Word = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.+~^:-]{0,199}\Z")]
 # It follows `--exclude=`, where dnf would take a comma or a blank for the start of another pattern.
 EXCLUSION_PATTERN: Final = r"^[A-Za-z0-9_*?\[][A-Za-z0-9_.+~^:*?\[\]!-]*$"
 _Exclusion = Annotated[str, msgspec.Meta(pattern=EXCLUSION_PATTERN, max_length=500)]
+ManagerName = Literal["dnf", "apt"]
 PackageAction = Literal["check", "download", "install"]
 # "interrupted": the job has ended without a result, as at a power failure.
 JobState = Literal["running", "done", "failed", "interrupted"]
@@ -40,8 +48,14 @@ class Package(msgspec.Struct, frozen=True):
     name: _Word
     version: _Word
     arch: _Word = "x86_64"
-    installed: str = ""  # the newest version that the host has; empty if the package replaces one of another name
+    installed: str = ""  # the newest version that the host has; empty for a successor, or a new requirement
     is_security: bool = False  # it, or a version between the two, corrects a vulnerability
+    is_held: bool = False  # an administrator has told apt to keep the installed version
+
+    @property
+    def is_deb(self) -> bool:
+        """Whether it is a package of Debian."""
+        return self.arch in _DEBIAN_ARCHITECTURES
 
     @property
     def full_name(self) -> str:
@@ -66,11 +80,12 @@ class Uninstallable(msgspec.Struct, frozen=True):
 
 
 class PackageJob(msgspec.Struct, frozen=True):
-    """Work for dnf. ``check`` refreshes the repositories, and lists what waits.
+    """Work for dnf or apt. ``check`` refreshes the repositories, and lists what waits.
 
     ``download`` and ``install`` take exactly the versions in ``packages``, with what these require. They leave out a
     package that the host does not have, or has in that or a newer version. ``download`` also tests the transaction,
     and leaves out what is uninstallable; ``install`` fails for that. Nothing in ``exclude`` meets a requirement.
+    apt removes nothing, and installs a new package only if another one requires it.
     """
 
     id: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9.-]{0,119}\Z")]  # another one for each attempt
@@ -85,8 +100,9 @@ class JobResult(msgspec.Struct, frozen=True):
     state: JobState
     reason: str = ""  # why it has failed or was interrupted, in the host's words
     packages: tuple[Package, ...] = ()  # once it is done: what waits, was downloaded, or was installed; by name
-    output: str = ""  # the last 64 KiB that dnf has written so far
+    output: str = ""  # the last 64 KiB that dnf or apt has written so far
     uninstallable: tuple[Uninstallable, ...] = ()  # what a download has left out
+    unused_settings: tuple[str, ...] = ()  # new configuration files that lie beside the changed ones, which stay
     software: HostSoftware | None = None  # the host at the moment at which the job was done
 
 
@@ -109,6 +125,7 @@ class HostSoftware(msgspec.Struct, frozen=True, kw_only=True):
 
     boot_id: str
     running_kernel: str
+    manager: ManagerName = "dnf"
     default_kernel: str  # empty if the boot loader does not say
     newest_kernel: str  # of the kind that runs
     kernel_package: str = KERNEL_PACKAGE  # the name of the package that brings newer kernels of that kind

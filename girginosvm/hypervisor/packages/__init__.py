@@ -1,1 +1,1 @@
-"""Upgrades the packages of the host with dnf, chooses its kernel, and reboots it."""
+"""Upgrades the packages of the host with dnf or apt, chooses its kernel, and reboots it."""

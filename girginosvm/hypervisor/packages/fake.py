@@ -19,6 +19,7 @@ from girginosvm.core.host.package_types import (
     HostSoftware,
     JobResult,
     LastCheck,
+    ManagerName,
     Package,
     PackageJob,
     needs_reboot,
@@ -26,8 +27,9 @@ from girginosvm.core.host.package_types import (
 )
 from girginosvm.hypervisor.drbd.kernel_module import describe_missing_module
 from girginosvm.hypervisor.fake.state import FakeHostState
-from girginosvm.hypervisor.packages import fake_boot, kernels
+from girginosvm.hypervisor.packages import fake_apt, fake_boot, kernels
 from girginosvm.hypervisor.packages.fake_solver import DRBD_MODULE, Solver
+from girginosvm.hypervisor.packages.job_files import INTERRUPTED
 from girginosvm.hypervisor.packages.versions import version_key
 
 FIRST_KERNEL: Final = "6.1.0-fake"
@@ -36,11 +38,13 @@ _FIRST_PACKAGES: Final = {
     "qemu-kvm-core": "7.2.0-1",
     **dict.fromkeys((OWN_PACKAGE, "glibc", "kmod-drbd9x", "openssl", "tzdata"), "1.0-1"),
 }
+_FIRST_OUTPUT: Final = {"dnf": "Dependencies resolved.\n", "apt": "Reading package lists...\n"}
 
 
 class FakeSystem(msgspec.Struct):
     """The packages, the repository and the boot loader of a fake host."""
 
+    manager: ManagerName = "dnf"
     installed: dict[str, str] = msgspec.field(default_factory=_FIRST_PACKAGES.copy)
     repository: list[Package] = []
     requirements: dict[str, dict[str, str]] = {}  # by the full name of a package, the least versions of others
@@ -57,6 +61,11 @@ class FakeSystem(msgspec.Struct):
     results: dict[str, JobResult] = {}
     damage: str = ""
     check: LastCheck = LastCheck()
+    # Only with apt:
+    held: list[str] = []
+    conflicts: dict[str, str] = {}  # by the full name of a package, the name of one that has to go for it
+    changed_settings: dict[str, str] = {}  # by a configuration file that was edited, the name of its package
+    locked_by: str = ""  # a program that keeps dpkg locked
     # Faults:
     hold: str = ""  # an action whose jobs keep running
     failures: dict[str, str] = {}  # by action, the reason for which its jobs fail
@@ -65,6 +74,8 @@ class FakeSystem(msgspec.Struct):
 
     def find_newest_kernel(self) -> tuple[str, str]:
         """Return the newest kernel of the kind that runs, and the name of its package."""
+        if self.manager == "apt":
+            return kernels.find_newest_of_debian(self.running_kernel, self.kernels)
         builds = [(self._package_of(kernel), kernel) for kernel in self.kernels]
         return kernels.find_newest(self.running_kernel, self.kernels, builds)
 
@@ -73,7 +84,9 @@ class FakeSystem(msgspec.Struct):
         return self.kernel_packages.get(kernel) or kernels.package_of(kernel, builds) or KERNEL_PACKAGE
 
     def kernels_with_drbd(self) -> list[str]:
-        """Return the kernels that the DRBD module fits: those of its minor release."""
+        """Return the kernels that the DRBD module fits: those of its minor release. Debian's all have their own."""
+        if self.manager == "apt":
+            return [kernel for kernel in self.kernels if kernel not in self.kernels_without_drbd]
         release = kernels.minor_release(self.installed[DRBD_MODULE]) if DRBD_MODULE in self.installed else None
         fitting = (kernel for kernel in self.kernels if kernels.minor_release(kernel) == release)
         return [kernel for kernel in fitting if kernel not in self.kernels_without_drbd]
@@ -84,6 +97,8 @@ class FakeSystem(msgspec.Struct):
             self.kernel_packages = {kernel: self._package_of(kernel) for kernel in self.kernels}
             self.kernel_packages.setdefault(kernel := f"{package.version}.{package.arch}", package.name)
             self.kernels = list(dict.fromkeys((*self.kernels, kernel)))
+        elif kernel := kernels.debian_kernel_in(package.name):
+            self.kernels = list(dict.fromkeys((*self.kernels, kernel)))
         self.installed[package.name] = package.version
         self.installed_since_boot.append(package.name)
         if package.name == DRBD_MODULE:
@@ -91,6 +106,8 @@ class FakeSystem(msgspec.Struct):
 
     def newer(self, packages: list[Package]) -> list[Package]:
         """Return those of the packages that would replace an installed one, oldest first."""
+        if self.manager == "apt":
+            return fake_apt.not_installed(self, packages)
         return [
             replace(package, installed=self.installed[package.name])
             for package in sorted(packages, key=lambda each: (each.name, version_key(each.version)))
@@ -116,12 +133,17 @@ class FakePackages:
 
     def _software(self, system: FakeSystem) -> HostSoftware:
         newest, kernel_package = system.find_newest_kernel()
-        reasons = {name for name in system.installed_since_boot if needs_reboot([name])}
+        reasons = {
+            name
+            for name in system.installed_since_boot
+            if needs_reboot([name]) or kernels.replaces_kernel([name], system.running_kernel)
+        }
         events = self._state.section("happened").get("events", ())
         stops = {vm: number for number, vm, what in events if what in ("stopped", "undefined")}
         return HostSoftware(
             boot_id=self.boot_id(),
             running_kernel=system.running_kernel,
+            manager=system.manager,
             default_kernel=system.default_kernel,
             newest_kernel=newest,
             kernel_package=kernel_package,
@@ -147,9 +169,9 @@ class FakePackages:
         with self.edit() as system:
             for job in system.queue[:1]:
                 if not system.results[job.id].output:
-                    system.results[job.id] = JobResult("running", output="Dependencies resolved.\n")
+                    system.results[job.id] = JobResult("running", output=_FIRST_OUTPUT[system.manager])
                 elif job.action != system.hold:
-                    result = self._finish(system, system.queue.pop(0))
+                    result = await self._finish(system, system.queue.pop(0))
                     if job.action == "check":
                         system.check = system.check.after(result, int(self._state.now_s() * 1000))
                     software = self._software(system) if result.state == "done" else None
@@ -213,13 +235,19 @@ class FakePackages:
             system.repository += packages
             system.requirements |= {package.full_name: requires for package in packages if requires}
 
+    def use_apt(self, kernel: str, installed: dict[str, str]) -> None:
+        """Make this a host with Debian, which runs this kernel, and has these versions of packages."""
+        with self.edit() as system:
+            system.manager, system.installed, system.kernels = "apt", installed, [kernel]
+            system.running_kernel = system.default_kernel = kernel
+
     def boot(self, kernel: str = "") -> None:
         """Boot, also as after a power failure. An installation that has begun leaves ``damage``."""
         fake_boot.lose_power(self._state)
         with self.edit() as system:
             for job in system.queue:
                 output = system.results[job.id].output
-                system.results[job.id] = JobResult("interrupted", "dnf was interrupted", output=output)
+                system.results[job.id] = JobResult("interrupted", INTERRUPTED, output=output)
                 if job.action == "install" and output:
                     names = " ".join(package.name for package in job.packages)
                     system.damage = f"an unfinished installation has left these packages incomplete: {names}"
@@ -232,7 +260,13 @@ class FakePackages:
         with self._state.edit("facts") as facts:
             facts["kernel"] = system.running_kernel
 
-    def _finish(self, system: FakeSystem, job: PackageJob) -> JobResult:
+    async def _finish(self, system: FakeSystem, job: PackageJob) -> JobResult:
+        """It never lets another task run, which could change the state meanwhile."""
+        if system.manager == "apt":
+            result, transaction = await fake_apt.FakeApt(system).carry_out(job)
+            for package in transaction:
+                self._install(system, package)
+            return result
         solver = Solver(system.installed, system.repository, system.requirements, job.exclude)
         offered, wanted = system.newer(solver.offered), system.newer(list(job.packages))
         missing = {each.full_name for each in wanted} - {each.full_name for each in offered}
@@ -264,5 +298,6 @@ class FakePackages:
         return fake_boot.guests_of(self._state)
 
     def _require_no_installation(self) -> None:
-        if any(job.action == "install" for job in self.system().queue):
-            raise HostError("program-failed", "dnf is installing packages; try again when it has ended")
+        system = self.system()
+        if system.locked_by or any(job.action == "install" for job in system.queue):
+            raise HostError("program-failed", f"{system.manager} is installing packages; try again when it has ended")

@@ -14,7 +14,7 @@ from girginosvm.hypervisor.packages.driver import HostPackages
 
 
 class Packages(Protocol):
-    """dnf, the boot loader and the power of this host. It never lists or installs girginosvm itself."""
+    """dnf or apt, the boot loader and the power of this host. It never lists or installs girginosvm itself."""
 
     def boot_id(self) -> str:
         """Return a text that changes with each boot. It does not block."""

@@ -1,7 +1,7 @@
 """The files by which the service for packages tells the agent how far its jobs have got.
 
 ``ID.job`` has the action, and is locked for as long as the job's process lives. So a job with neither that lock nor an
-``ID.result`` was interrupted. ``ID.log`` has the output of dnf.
+``ID.result`` was interrupted. ``ID.log`` has the output of dnf or apt.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ from girginosvm.core.host.package_types import JobResult, PackageJob
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 
 T = TypeVar("T")
+INTERRUPTED: Final = "the package manager was interrupted"
 _KEPT_JOBS: Final = 20
 _OUTPUT_BYTES: Final = 64 << 10
 _URL_SECRETS: Final = re.compile(r"(?<=://)[^\s/]+@|(?<=\w)\?\w+=\S+")
 
 
 def without_secrets(text: str) -> str:
-    """Return output of dnf without the passwords and query strings in the addresses of repositories."""
+    """Return output of dnf or apt without the passwords and query strings in the addresses of repositories."""
     return _URL_SECRETS.sub("", text)
 
 
@@ -58,7 +59,7 @@ class JobFiles:
         result: JobResult | None = JobResult("running")
         if not _is_locked(file):
             result = read_record(file.with_suffix(".result"), JobResult)
-        result = result or JobResult("interrupted", "dnf was interrupted")
+        result = result or JobResult("interrupted", INTERRUPTED)
         return msgspec.structs.replace(result, output=_read_end(file.with_suffix(".log")))
 
     def is_running(self, action: str) -> bool:
@@ -85,7 +86,7 @@ class JobFiles:
             yield is_new
 
     def add_output(self, job: PackageJob, data: bytes) -> None:
-        """Append to the output of a job. A full disk loses the text, and does not end dnf."""
+        """Append to the output of a job. A full disk loses the text, and does not end the job."""
         with contextlib.suppress(OSError), open(self._folder / f"{job.id}.log", "ab") as log:
             log.write(data)
 

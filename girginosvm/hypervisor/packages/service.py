@@ -8,10 +8,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import fcntl
-import signal
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -20,21 +19,17 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import enable_failpoints
-from girginosvm.core.host.package_types import HostSoftware, JobResult, LastCheck, Package, PackageJob, needs_reboot
+from girginosvm.core.host.package_types import HostSoftware, JobResult, LastCheck, PackageJob, needs_reboot
+from girginosvm.core.host.platform import host_platform
 from girginosvm.hypervisor import systemd_units
 from girginosvm.hypervisor.drbd.kernel_module import find_module_problem
-from girginosvm.hypervisor.packages import boot_loader, rpm_database, running_system
-from girginosvm.hypervisor.packages.dnf import Dnf
-from girginosvm.hypervisor.packages.installation import (
-    Installations,
-    find_newest_kernel,
-    require_boot_loader,
-    require_installed,
-)
+from girginosvm.hypervisor.packages import running_system
+from girginosvm.hypervisor.packages.apt.manager import AptManager
+from girginosvm.hypervisor.packages.dnf.manager import DnfManager
 from girginosvm.hypervisor.packages.job_files import JobFiles, read_record, write_record
-from girginosvm.hypervisor.packages.kernels import is_drbd_module
+from girginosvm.hypervisor.packages.kernels import is_drbd_module, replaces_kernel
+from girginosvm.hypervisor.packages.manager import PackageManager, delay_shutdown
 from girginosvm.hypervisor.packages.protocol import Answer, Order
-from girginosvm.hypervisor.packages.rpm_database import InstalledPackage
 from girginosvm.hypervisor.process import run_checked
 
 
@@ -47,7 +42,9 @@ def main(words: list[str]) -> int:
     enable_failpoints("packages")
     try:
         order = msgspec.json.decode(sys.stdin.buffer.readline(), type=Order)
-        asyncio.run(_Service(Path(words[0])).serve(order))
+        directory = Path(words[0])
+        manager: PackageManager = AptManager(directory) if host_platform() == "debian" else DnfManager(directory)
+        asyncio.run(_Service(directory, manager).serve(order))
     except HostError as error:
         _send(Answer(error_code=error.code, text=error.detail))
     except (OSError, msgspec.DecodeError) as error:
@@ -63,51 +60,38 @@ def _send(answer: Answer) -> None:
         output.write(msgspec.json.encode(answer) + b"\n")
 
 
-def _delay_shutdown() -> None:
-    """Let systemd wait for the end of this process. Programs would inherit a signal that is merely ignored."""
-    signal.signal(signal.SIGTERM, lambda *_: None)
-
-
-async def _download(dnf: Dnf, wanted: Sequence[Package]) -> JobResult:
-    installed = await rpm_database.installed_packages()
-    if not (packages := await dnf.select(wanted, installed)):
-        return JobResult("done")
-    require_boot_loader(packages, installed)
-    uninstallable = await dnf.download(packages)
-    skipped = {each.package for each in uninstallable}
-    fetched = tuple(package for package in packages if package not in skipped)
-    return JobResult("done", packages=fetched, uninstallable=tuple(uninstallable))
-
-
 class _Service:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, manager: PackageManager) -> None:
         directory.mkdir(mode=0o700, exist_ok=True)
         self._directory = directory
         self._check_file = directory / "check.json"
         self._trial_file = directory / "trial.json"
         self._jobs = JobFiles(directory)
-        self._installations = Installations(directory)
+        self._manager = manager
 
     async def serve(self, order: Order) -> None:
         if order.job is not None:
             await self._run_job(order.job)
         elif order.method == "observe":
-            _send(Answer(software=await self._observe(await rpm_database.installed_packages())))
+            _send(Answer(software=await self._observe()))
         elif order.method == "drbd_problem":
             _send(Answer(text=await find_module_problem(order.kernel)))
         else:
             await (self._keep_running_kernel() if order.method == "keep_running_kernel" else self._go_off(order))
             _send(Answer())
 
-    async def _observe(self, installed: list[InstalledPackage]) -> HostSoftware:
+    async def _observe(self) -> HostSoftware:
+        manager, installed = self._manager, await self._manager.installed_packages()
         running, booted_at_s = running_system.kernel(), running_system.booted_at_s()
-        newest, kernel_package = find_newest_kernel(installed)
-        reasons = {each.name for each in installed if each.installed_at_s > booted_at_s and needs_reboot([each.name])}
+        newest, kernel_package = manager.find_newest_kernel(installed)
+        changed = (each.name for each in installed if each.installed_at_s > booted_at_s)
+        reasons = {name for name in changed if needs_reboot([name]) or replaces_kernel([name], running)}
         check = self._last_check()
         return HostSoftware(
             boot_id=running_system.boot_id(),
             running_kernel=running,
-            default_kernel=boot_loader.default_kernel(),
+            manager=manager.name,
+            default_kernel=manager.boot_loader.default_kernel(),
             newest_kernel=newest,
             kernel_package=kernel_package,
             tried_kernel=self._last_trial().kernel,
@@ -115,14 +99,14 @@ class _Service:
             reboot_reasons=tuple(sorted(reasons | ({kernel_package} if newest != running else set()))),
             vms_with_old_qemu=running_system.vms_with_old_qemu(),
             damage=await self._find_damage(),
-            check=replace(check, waiting=tuple(rpm_database.not_installed(check.waiting, installed))),
+            check=replace(check, waiting=tuple(manager.not_installed(check.waiting, installed))),
         )
 
     async def _find_damage(self) -> str:
         """An installation that still runs has left no damage."""
         while not self._jobs.is_running("install"):
             with contextlib.suppress(BlockingIOError), self._lock("installation", fcntl.LOCK_NB):
-                return await self._installations.find_damage()
+                return await self._manager.find_damage()
             await asyncio.sleep(0.1)
         return ""
 
@@ -141,37 +125,27 @@ class _Service:
 
     async def _carry_out(self, job: PackageJob) -> JobResult:
         """The result describes the host, too, which saves the agent the start of another process."""
-        dnf = Dnf(self._directory, partial(self._jobs.add_output, job), job.exclude)
-        if job.action == "check":
-            result = JobResult("done", packages=tuple(await dnf.check()))
-        else:
-            result = await (_download if job.action == "download" else self._install)(dnf, job.packages)
-        installed = await rpm_database.installed_packages()
-        if job.action == "install":
-            require_installed(result.packages, installed)
+        work = {"check": self._manager.check, "download": self._manager.download, "install": self._manager.install}
+        with self._lock("installation") if job.action == "install" else contextlib.nullcontext():
+            if job.action == "install" and (damage := await self._manager.find_damage()):
+                raise HostError("program-failed", damage)
+            result = await work[job.action](job, partial(self._jobs.add_output, job))
         self._note_check(job, result)
-        return replace(result, software=await self._observe(installed))
+        return replace(result, software=await self._observe())
 
     def _note_check(self, job: PackageJob, result: JobResult) -> None:
         if job.action == "check":
             write_record(self._check_file, self._last_check().after(result, int(time.time() * 1000)))
 
-    async def _install(self, dnf: Dnf, wanted: Sequence[Package]) -> JobResult:
-        with self._lock("installation"):
-            if damage := await self._installations.find_damage():
-                raise HostError("program-failed", damage)
-            installed = await rpm_database.installed_packages()
-            if packages := await dnf.select(wanted, installed):
-                _delay_shutdown()
-                await self._installations.install(dnf, packages, installed)
-            return JobResult("done", packages=tuple(packages))
-
     async def _go_off(self, order: Order) -> None:
         if order.boot_id != running_system.boot_id():
             return
-        if self._jobs.is_running("install") or await rpm_database.is_in_transaction():
-            raise HostError("program-failed", "dnf is installing packages; try again when it has ended")
-        _delay_shutdown()
+        if self._jobs.is_running("install") or await self._manager.is_in_transaction():
+            raise HostError(
+                "program-failed", f"{self._manager.name} is installing packages; try again when it has ended"
+            )
+        delay_shutdown()
+        boot_loader = self._manager.boot_loader
         if boot_loader.is_usable() or order.kernel != running_system.kernel():
             await boot_loader.set_next(order.kernel)
         earlier, is_trial = self._last_trial(), order.kernel not in ("", boot_loader.default_kernel())
@@ -187,6 +161,7 @@ class _Service:
                 raise
 
     async def _keep_running_kernel(self) -> None:
+        boot_loader = self._manager.boot_loader
         if boot_loader.is_usable():
             await boot_loader.set_default(running_system.kernel())
             await boot_loader.set_next("")  # GRUB cannot clear it if /boot is on RAID or LVM

@@ -74,6 +74,7 @@ _GRUBBY = """#!/bin/sh -e
 [ "$1" = --set-default ] && [ -e "$2" ] || exit 1
 grub2-editenv /boot/grub2/grubenv set "saved_entry=lab-${2#/boot/vmlinuz-}"
 """
+LAUNCHER = '#!/bin/sh\nPYTHONPATH=/opt/checkout exec /opt/venv/bin/python -m girginosvm "$@"\n'
 _FILES = {
     "etc/rpm/macros": "%_dbpath /var/lib/rpm\n",
     "etc/dnf/dnf.conf": "[main]\ninstallonly_limit=3\nbest=True\nskip_if_unavailable=True\n",
@@ -84,7 +85,8 @@ _FILES = {
     "usr/bin/add-kernel": _ADD_KERNEL,
     "usr/local/bin/dnf": '#!/bin/sh\nLD_PRELOAD=/usr/local/lib/uname.so exec /usr/bin/dnf "$@"\n',
     "usr/local/bin/grubby": _GRUBBY,
-    "usr/bin/girginosvm": '#!/bin/sh\nPYTHONPATH=/opt/checkout exec /opt/venv/bin/python -m girginosvm "$@"\n',
+    "usr/bin/girginosvm": LAUNCHER,
+    "usr/lib/os-release": 'ID="almalinux"\nVERSION_ID="10.0"\nPRETTY_NAME="AlmaLinux 10.0"\n',
 }
 _ADVISORY = """<update type="security" status="final"><id>LAB-{0.full_name}</id><severity>Important</severity>
 <pkglist><collection>
@@ -119,8 +121,13 @@ def write_system(root: Path) -> None:
     """Write the files that lie over the target system, with all RPMs in ``srv/rpms``, and our units for packages."""
     root.mkdir(parents=True, exist_ok=True)
     run("tar", "-xf", build_cached("package-system.tar", (Path(__file__),), _build_system), cwd=root)
+    write_units(root)
+
+
+def write_units(root: Path) -> None:
+    """Write our units for packages, and enable their socket."""
     wanted = root / "etc/systemd/system/sockets.target.wants"
-    wanted.mkdir(parents=True)
+    wanted.mkdir(parents=True, exist_ok=True)
     for unit in _UNITS.glob("girginosvm-packages*"):
         shutil.copy(unit, wanted.parent)
     (wanted / "girginosvm-packages.socket").symlink_to("../girginosvm-packages.socket")

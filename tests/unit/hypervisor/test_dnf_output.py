@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from girginosvm.core.host.package_types import Package
-from girginosvm.hypervisor.packages.dnf import find_skipped, parse_problems, parse_updates
+from girginosvm.hypervisor.packages.dnf.program import find_skipped, parse_problems, parse_updates
 from girginosvm.hypervisor.packages.job_files import without_secrets
 from girginosvm.hypervisor.packages.kernels import find_newest
 from girginosvm.hypervisor.packages.versions import version_key

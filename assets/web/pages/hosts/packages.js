@@ -67,13 +67,13 @@ function hostsSection({ hosts, daily }) {
 }
 
 function packagesSection({ hosts, packages }) {
-  const packageLine = ({ name, arch, installed, version, security, nodes }) =>
+  const packageLine = ({ name, arch, installed, version, security, held, nodes }) =>
     h(
       "li",
       { class: "package" },
-      h("span", {}, h("b", { class: "strong" }, name), h("span", { class: "muted" }, `.${arch}`)),
+      h("span", {}, h("b", { class: "strong" }, name), h("span", { class: "muted" }, `.${arch}`, held && ` · ${t("packages.held")}`)),
       h("span", {}, security && stateMark("attention", t("packages.security"))),
-      h("span", { class: "mono secondary" }, `${installed} → ${version}`),
+      h("span", { class: "mono secondary" }, installed ? `${installed} → ${version}` : t("packages.new", { version })),
       h("span", { class: "muted" }, nodes.length === hosts.length ? t("net.all-nodes") : someNames(nodes)),
     );
   const unknown = hosts.filter((host) => host.waiting === null).map((host) => host.node);

@@ -16,7 +16,7 @@ import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { stream, watchStream } from "../../store.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { showOutput } from "./dnf_output.js";
+import { showOutput } from "./package_log.js";
 import { nodeLink } from "./parts.js";
 import { leftOutTexts, workTexts } from "./plan_content.js";
 

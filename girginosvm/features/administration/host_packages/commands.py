@@ -30,8 +30,8 @@ def _store(tx: Tx, *, daily: bool, asked_at_ms: int) -> dict[str, bool]:
     examples=("girginosvm node upgrade --check",),
 )
 class CheckPackages(Command, frozen=True, kw_only=True):
-    """Each host contacts the repositories that its dnf is set up for, and installs nothing. `node list --packages`
-    shows a host as `checking` until it has its result."""
+    """Each host contacts the repositories that its dnf or apt is set up for, and installs nothing.
+    `node list --packages` shows a host as `checking` until it has its result."""
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         tx.event("packages.check-asked", "cluster", tx.node, event_text("packages.check-asked"))

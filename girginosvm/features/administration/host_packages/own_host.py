@@ -45,6 +45,7 @@ async def describe_host(context: NodeContext, name: str) -> PackagesOfHosts:
             version=each.version,
             security=each.is_security,
             nodes=(name,),
+            held=each.is_held,
         )
         for each in check.waiting
     ]

@@ -33,7 +33,8 @@ class NodePackages(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WaitingPackage(msgspec.Struct, frozen=True, kw_only=True):
-    """A newer version of a package, and the nodes on which it would replace the version ``installed``."""
+    """A newer version of a package, and the nodes on which it would replace the version ``installed``.
+    That is empty for a package that is new there. ``held``: apt keeps the installed version."""
 
     name: str
     arch: str
@@ -41,6 +42,7 @@ class WaitingPackage(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     security: bool
     nodes: tuple[str, ...]
+    held: bool = False
 
 
 class PackagesOfHosts(msgspec.Struct, frozen=True, kw_only=True):

@@ -82,7 +82,7 @@ class UpgradeForecast:
 
 def _waiting_on(name: str, found: PackagesOfHosts) -> list[Package]:
     own = (each for each in found.packages if name in each.nodes)
-    return [Package(each.name, each.version, each.arch, is_security=each.security) for each in own]
+    return [Package(each.name, each.version, each.arch, each.installed, each.security, each.held) for each in own]
 
 
 def _software(host: NodePackages) -> HostSoftware:

@@ -1,4 +1,4 @@
-"""Answers `node upgrade`, `node reboot` and `node poweroff`, and reads the output of dnf."""
+"""Answers `node upgrade`, `node reboot` and `node poweroff`, and reads the output of dnf or apt."""
 
 from __future__ import annotations
 

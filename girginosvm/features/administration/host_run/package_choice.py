@@ -17,11 +17,22 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_packages.choice_records import Choice, left_out, write_choice
 from girginosvm.features.administration.host_run.records import Needs
-from girginosvm.hypervisor.packages.kernels import is_drbd_module, is_kernel_part, is_module, minor_release
-from girginosvm.hypervisor.packages.versions import version_key
+from girginosvm.hypervisor.packages.kernels import (
+    brings,
+    is_debian_image,
+    is_drbd_module,
+    is_kernel_part,
+    is_module,
+    minor_release,
+    packages_for,
+    replaces_kernel,
+)
+from girginosvm.hypervisor.packages.versions import package_key, version_key
 
-_MAX_REASONS: Final = 20  # of dnf, so that a turn has room for them
+_MAX_REASONS: Final = 20  # of dnf or apt, so that a turn has room for them
 _GIVEN_UP: Final = phrase("a run was cancelled after it had booted this kernel, so later runs do not boot it")
+_HELD: Final = phrase("held on this host; to let a run upgrade it, use apt-mark unhold")
+_UNUSED: Final = phrase("the host keeps its changed configuration file; compare that with this new version")
 
 
 class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,15 +63,18 @@ def choose(waiting: Sequence[Package], options: UpgradeOptions, host: HostSoftwa
     """Return what a host is to install and boot. ``earlier`` is its choice before this run has stopped."""
     choice = Choice(
         packages=tuple(select(waiting, options)),
+        left_out=tuple(each for each in earlier.left_out if each.why == _UNUSED.text),
         exclude=options.exclude,
         kernel=earlier.kernel if earlier.kernel in (host.newest_kernel, host.default_kernel) else "",
         newest_before=earlier.newest_before or host.newest_kernel,
     )
     excluded = [package for package in choice.packages if _is_excluded(package, options.exclude)]
     choice = _hold_kernel(_leave_out(choice, excluded, phrase("excluded from this run")), excluded, host)
+    choice = _leave_out(choice, [package for package in choice.packages if package.is_held], _HELD)
     for package in choice.packages:  # a kernel that was given up waits again once it is removed
-        if package.full_name == f"{host.kernel_package}-{host.tried_kernel.partition('+')[0]}":
+        if brings(package, host.tried_kernel, host.kernel_package):
             choice = _without_kernel(choice, package, _GIVEN_UP)
+    choice = _without_excluded_kernels(choice, excluded, host)
     if _is_newer(host.default_kernel, host.running_kernel):
         choice = _boot(choice, host.default_kernel)
     if _wants_newest(choice, options, host):
@@ -75,14 +89,17 @@ def count_installed(earlier: Choice, waiting: Sequence[Package]) -> int:
 
 
 def without_uninstallable(choice: Choice, uninstallable: Sequence[Uninstallable], host: HostSoftware) -> Choice:
-    """Return the choice without what dnf cannot install, and without a kernel that would then lack DRBD."""
+    """Return the choice without what cannot be installed, and without a kernel that would then lack DRBD."""
     had_kernel = has_kernel(choice, host)
     reasons = list(dict.fromkeys(each.reason for each in uninstallable))[:_MAX_REASONS]
     for reason in reasons:
         packages = [each.package for each in uninstallable if each.reason == reason]
         choice = _leave_out(choice, packages, phrase("not installable now: {reason}", reason=reason))
     others = [each.package for each in uninstallable if each.reason not in reasons]
-    choice = _leave_out(choice, others, phrase("not installable now; the output of dnf says why"))
+    if host.manager == "apt":
+        choice = _leave_out(choice, others, phrase("not installable now; apt install --simulate says why"))
+    else:
+        choice = _leave_out(choice, others, phrase("not installable now; the output of dnf says why"))
     choice = _hold_kernel(choice, [each.package for each in uninstallable], host)
     return _keep_old_kernel(choice, host) if had_kernel else choice
 
@@ -92,9 +109,14 @@ def with_new_kernel(choice: Choice, host: HostSoftware) -> Choice:
     return _boot(choice, host.newest_kernel) if _is_newer(host.newest_kernel, choice.newest_before) else choice
 
 
+def with_unused_settings(choice: Choice, files: Sequence[str]) -> Choice:
+    """Return the choice with the new configuration files that an installation has put beside changed ones."""
+    return replace(choice, left_out=(*choice.left_out, left_out(list(files), _UNUSED))) if files else choice
+
+
 def common_versions(own: Sequence[Package], of_all_hosts: Iterable[Package]) -> list[Package]:
     """Return a host's packages in the oldest version that any host is offered, since mirrors differ in their age."""
-    newest_first = sorted((*own, *of_all_hosts), key=lambda package: version_key(package.version), reverse=True)
+    newest_first = sorted((*own, *of_all_hosts), key=package_key, reverse=True)
     oldest = {(package.name, package.arch): package for package in newest_first}
     return [oldest[package.name, package.arch] for package in own]
 
@@ -106,14 +128,14 @@ def has_kernel(choice: Choice, host: HostSoftware) -> bool:
 
 def awaits_reboot(choice: Choice, host: HostSoftware) -> bool:
     """Return whether the host has to reboot for what it has installed by now."""
-    return needs_reboot(host.reboot_reasons) or choice.kernel not in ("", host.running_kernel)
+    return _needs_reboot(host.reboot_reasons, host) or choice.kernel not in ("", host.running_kernel)
 
 
 def needs_of(choice: Choice, host: HostSoftware) -> Needs:
     """Return what a host needs that has yet to install the packages of its choice."""
     ahead = module_without_kernel(choice, host)
     names = [package.name for package in choice.packages if package != ahead]
-    restarts = awaits_reboot(choice, host) or needs_reboot(names) or has_kernel(choice, host)
+    restarts = awaits_reboot(choice, host) or _needs_reboot(names, host) or has_kernel(choice, host)
     return Needs(
         packages=len(choice.packages),
         drains=restarts or bool(host.vms_with_old_qemu) or replaces_qemu(names),
@@ -145,6 +167,17 @@ def loses_drbd(choice: Choice, host: HostSoftware) -> bool:
     """Return whether the running kernel has no DRBD module once the packages are installed."""
     module = module_for_other_kernel(choice.packages, host)
     return module is not None and minor_release(module.version) != minor_release(host.running_kernel)
+
+
+def _needs_reboot(names: Sequence[str], host: HostSoftware) -> bool:
+    return needs_reboot(names) or replaces_kernel(names, host.running_kernel)
+
+
+def _without_excluded_kernels(choice: Choice, excluded: Sequence[Package], host: HostSoftware) -> Choice:
+    """On Debian, a new kernel and the package that requires it come together, so the exclusion of one means both."""
+    for kernel in (each for each in excluded if is_debian_image(each.name, host.kernel_package)):
+        choice = _without_kernel(choice, kernel, phrase("excluded from this run"))
+    return choice
 
 
 def _is_of_other_release(package: Package, host: HostSoftware) -> bool:
@@ -183,7 +216,7 @@ def _hold_kernel(choice: Choice, gone: Sequence[Package], host: HostSoftware) ->
 
 
 def _without_kernel(choice: Choice, kernel: Package, why: Message) -> Choice:
-    """Leave out all packages of a kernel, and keep dnf from installing them as requirements."""
+    """Leave out all packages of a kernel, and keep them from being installed as requirements."""
     build = f"-{kernel.version}."
     parts = [each for each in choice.packages if is_kernel_part(each.name) and build in each.full_name]
     return replace(_leave_out(choice, parts, why), exclude=(*choice.exclude, *(part.full_name for part in parts)))
@@ -198,11 +231,10 @@ def _module_for_newest(choice: Choice, host: HostSoftware) -> Package | None:
 
 def _wants_newest(choice: Choice, options: UpgradeOptions, host: HostSoftware) -> bool:
     """A kernel that was given up and still runs can be kept with `--reboot-only`, but is not booted again."""
-    version, _, arch = host.newest_kernel.partition("+")[0].rpartition(".")
-    if _is_excluded(Package(host.kernel_package, version, arch), options.exclude):
+    if any(_is_excluded(each, options.exclude) for each in packages_for(host.newest_kernel, host.kernel_package)):
         return False
     if host.newest_kernel == host.running_kernel:
-        return options.reboot_only and not needs_reboot(host.reboot_reasons)
+        return options.reboot_only and not _needs_reboot(host.reboot_reasons, host)
     is_wanted = options.reboot_only or _module_for_newest(choice, host) is not None
     return is_wanted and host.newest_kernel != host.tried_kernel
 

@@ -29,7 +29,7 @@ from girginosvm.features.replication.downtime.quorum import Obstacle
 
 _MINUTE_MS: Final = 60_000
 WAIT_LIMIT_MS: Final = 30 * _MINUTE_MS
-WORK_LIMIT_MS: Final = 180 * _MINUTE_MS  # for dnf on a host that is reachable
+WORK_LIMIT_MS: Final = 180 * _MINUTE_MS  # for dnf or apt on a host that is reachable
 # A run that is later than this has missed the quiet hours for which it was planned.
 START_LIMIT_MS: Final = 60 * _MINUTE_MS
 # A refusal may rest on a report that a node is about to correct. After these times it counts as lasting.

@@ -50,7 +50,7 @@ class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
     security: Annotated[bool, field("Only security updates.")] = False
     exclude: Annotated[
         tuple[Exclusion, ...],
-        field("Leave these packages out: names or patterns, as for dnf.", separated=True, max_length=100),
+        field("Leave these packages out: names, or patterns as in a shell.", separated=True, max_length=100),
     ] = ()
     reboot_only: Annotated[bool, field("Install nothing; reboot the hosts that need it.")] = False
     at: Annotated[
@@ -112,7 +112,7 @@ class PowerOffHost(AgentRequest, frozen=True, kw_only=True):
     "GET /v1/nodes/{node}/upgrade-output",
     cli="node upgrade output",
     permission="host.manage",
-    summary="Show what dnf has written on a host in the last upgrade",
+    summary="Show what the package manager has written on a host in the last upgrade",
     response=UpgradeOutput,
     examples=("girginosvm node run status --log h2",),
 )

@@ -117,7 +117,7 @@ class HostRunChanged(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UpgradeOutput(msgspec.Struct, frozen=True, kw_only=True):
-    """The last lines that dnf has written on a host."""
+    """The last lines that dnf or apt has written on a host."""
 
     node: str
     lines: list[str]

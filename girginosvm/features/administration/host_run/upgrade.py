@@ -81,7 +81,9 @@ class Upgrade(Reboot):
     async def install(self) -> Needs:
         """See ``HostWork``. Requirements may have brought a reason for a reboot, so the host is asked again."""
         turn, choice = self.turn, read_choice(self.turn.details)
-        software = await self._software_after(await self._run_job("install", choice))
+        result = await self._run_job("install", choice)
+        software = await self._software_after(result)
+        choice = package_choice.with_unused_settings(choice, result.unused_settings)
         self.context.trigger("host_packages")
         choice = package_choice.with_new_kernel(choice, software)
         restarts = package_choice.awaits_reboot(choice, software)
@@ -121,9 +123,11 @@ class Upgrade(Reboot):
             result = await self._wait_for(PackageJob(job_id, _JOBS[job], choice.packages, choice.exclude))
             if result.state == "done":
                 return result
-            await self.observe_intact()
+            software = await self.observe_intact()
             if result.state == "failed":
                 break
+        if software.manager == "apt":
+            raise HostError("host-upgrade-failed", phrase("apt has failed: {reason}", reason=result.reason))
         raise HostError("host-upgrade-failed", phrase("dnf has failed: {reason}", reason=result.reason))
 
     async def _wait_for(self, job: PackageJob) -> JobResult:

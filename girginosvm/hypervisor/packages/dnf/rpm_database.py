@@ -2,36 +2,21 @@
 
 from __future__ import annotations
 
-import fcntl
-import struct
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from pathlib import Path
+from typing import Final
 
 from msgspec.structs import replace
 
 from girginosvm.core.host.package_types import OWN_PACKAGE, Package
 from girginosvm.hypervisor.packages.kernels import Build, is_kernel_part
+from girginosvm.hypervisor.packages.manager import InstalledPackage, lock_holder
 from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run, run_checked
 
 _FORMAT: Final = r"%{NAME} %{EVR} %{ARCH} %{INSTALLTIME}\n"
 _ONLY_CONTENT: Final = ("deps", "scripts", "config", "ghost", "mtime", "mode", "user", "group")
-_FILE_LOCK: Final = struct.Struct("hhqqi4x")  # struct flock of fcntl(2)
 _TIMEOUT_S: Final = 120
-
-
-class InstalledPackage(NamedTuple):
-    """One version of a package. A host has several of each kernel package."""
-
-    name: str
-    version: str
-    arch: str
-    installed_at_s: int
-
-    @property
-    def full_name(self) -> str:
-        """The name by which dnf finds exactly this version."""
-        return f"{self.name}-{self.version}.{self.arch}"
 
 
 async def installed_packages() -> list[InstalledPackage]:
@@ -63,18 +48,9 @@ def not_installed(packages: Iterable[Package], installed: list[InstalledPackage]
 
 
 async def is_in_transaction() -> bool:
-    """Return whether any program is changing packages. Taking rpm's lock to find out could make that program fail."""
+    """Return whether any program is changing packages."""
     path = (await run_checked("rpm", "--eval", "%{_rpmlock_path}")).strip()
-    return _is_locked(path)
-
-
-def _is_locked(path: str) -> bool:
-    try:
-        with open(path, "rb") as file:
-            holder = fcntl.fcntl(file, fcntl.F_GETLK, _FILE_LOCK.pack(fcntl.F_RDLCK, 0, 0, 0, 0))
-    except FileNotFoundError:
-        return False
-    return bool(_FILE_LOCK.unpack(holder)[0] != fcntl.F_UNLCK)
+    return lock_holder(Path(path)) is not None
 
 
 async def has_its_files(name: str) -> bool:

@@ -17,14 +17,14 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.package_types import Package
 from girginosvm.core.system.durable_files import fsync_path, replace_file
-from girginosvm.hypervisor.packages import boot_loader, kernels, rpm_database, running_system
-from girginosvm.hypervisor.packages.dnf import Dnf
+from girginosvm.hypervisor.packages import kernels, running_system
+from girginosvm.hypervisor.packages.dnf import boot_loader, rpm_database
+from girginosvm.hypervisor.packages.dnf.program import Dnf
 from girginosvm.hypervisor.packages.job_files import read_record, write_record
-from girginosvm.hypervisor.packages.rpm_database import InstalledPackage
+from girginosvm.hypervisor.packages.manager import NAMED_PACKAGES, InstalledPackage, describe_damage
 from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run_checked
 
-_NAMED_PACKAGES: Final = 5
 _DNF: Final = "dnf -y --setopt=assumeno=0"
 
 
@@ -87,11 +87,7 @@ class Installations:
         # A new file each time, since a shell may be reading the last one.
         script = "".join(f"{line}\n" for line in ("set -ex", f"export HOME={self._record.parent}", *commands))
         replace_file(self._repair_script, script.encode(), failpoint_name="packages.record")
-        shown = ", ".join(names[:_NAMED_PACKAGES] + ["..."] * (len(names) > _NAMED_PACKAGES))
-        return (
-            f"an unfinished installation has left these packages incomplete: {shown}. "
-            f"Run on the host: sh {self._repair_script}"
-        )
+        return describe_damage(names, self._repair_script)
 
     async def _forget(self) -> None:
         # Not all file systems: a pool on NFS may hang.
@@ -105,7 +101,7 @@ class Installations:
 def require_installed(packages: Sequence[Package], installed: list[InstalledPackage]) -> None:
     """Raise HostError if one of the packages still has its old version. A setting or a plugin can cause that."""
     if old := [package.name for package in rpm_database.not_installed(packages, installed) if package.installed]:
-        names = ", ".join(old[:_NAMED_PACKAGES])
+        names = ", ".join(old[:NAMED_PACKAGES])
         raise HostError(
             "program-failed",
             f"dnf has reported success, but has not installed {names}. Look for tsflags in /etc/dnf/dnf.conf",

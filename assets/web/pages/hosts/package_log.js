@@ -1,4 +1,4 @@
-// The dialog with what dnf has written on a host.
+// The dialog with what dnf or apt has written on a host.
 import { h } from "../../components/dom.js";
 import { dialog, errorBox } from "../../components/forms/dialog.js";
 import { t } from "../../i18n.js";
@@ -19,6 +19,6 @@ export function showOutput({ id, name }) {
   const path = `/v1/nodes/${encodeURIComponent(id)}/upgrade-output`;
   const answer = hostsAnswer({ path, show, fail: error.show, isChanging: () => true });
   const close = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("close"));
-  const box = dialog(title, [error.box, text], [close], { wide: "dnf-output" });
+  const box = dialog(title, [error.box, text], [close], { wide: "package-log" });
   box.addEventListener("close", answer.end);
 }

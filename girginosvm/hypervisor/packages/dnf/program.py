@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.package_types import OWN_PACKAGE, Package, Uninstallable
 from girginosvm.core.system.durable_files import write_file
-from girginosvm.hypervisor.packages import rpm_database
+from girginosvm.hypervisor.packages.dnf import rpm_database
 from girginosvm.hypervisor.packages.job_files import without_secrets
-from girginosvm.hypervisor.packages.rpm_database import InstalledPackage
+from girginosvm.hypervisor.packages.manager import CHECK_S, DOWNLOAD_S, INSTALL_S, REASON_CHARACTERS, InstalledPackage
 from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import ProcessResult, run
 
@@ -39,8 +39,6 @@ _EXACTLY: Final = ("install-nevra", "--best", "--setopt=strict=1")
 _WHAT_FITS: Final = ("install-nevra", "--nobest", "--setopt=strict=0")
 _ONLY_TEST: Final = ("--setopt=tsflags=test", "--setopt=keepcache=1")
 _HAS_UPDATES: Final = 100  # exit code of check-update
-_CHECK_S, _DOWNLOAD_S, _INSTALL_S = 15 * 60, 4 * 3600, 24 * 3600
-_REASON_CHARACTERS: Final = 800
 # dnf breaks a row after a long cell. Below a package, it indents those that this one replaces.
 _UPDATE: Final = re.compile(r"^( {4})?([\w.+-]+)\.(\w+)\s+([\w.+~^:]+-[\w.+~^]+)\s+\S+ *$", re.MULTILINE)
 _ADVISORY: Final = re.compile(r"/Sec\. +(\S+)-([^-\s]+-[^-\s]+)\.\w+ *$", re.MULTILINE)
@@ -79,7 +77,7 @@ def find_skipped(packages: Sequence[Package], output: str, problems: Sequence[st
     skipped = []
     for package in (each for each in packages if (each.name, each.arch, each.version) not in rows):
         own = (problem for problem in problems if f" {package.full_name}" in problem)
-        skipped.append(Uninstallable(package, min(own, key=len, default="; ".join(problems))[:_REASON_CHARACTERS]))
+        skipped.append(Uninstallable(package, min(own, key=len, default="; ".join(problems))[:REASON_CHARACTERS]))
     return skipped
 
 
@@ -98,7 +96,7 @@ class Dnf:
         waiting = rpm_database.not_installed(await self._updates("--refresh"), await rpm_database.installed_packages())
         if not waiting:
             return []
-        advisories = _ADVISORY.findall(await self._run(_CHECK_S, "updateinfo", "list", "--security", _KEEP_METADATA))
+        advisories = _ADVISORY.findall(await self._run(CHECK_S, "updateinfo", "list", "--security", _KEEP_METADATA))
         corrected_in = dict(sorted(advisories, key=lambda advisory: version_key(advisory[1])))
         return [
             replace(each, is_security=version_key(corrected_in.get(each.name, "")) > version_key(each.installed))
@@ -118,19 +116,19 @@ class Dnf:
 
         Returns those that it has left out. Only these cost a second run of dnf."""
         names = [package.full_name for package in packages]
-        result = await self._try(_DOWNLOAD_S, *_EXACTLY, *_ONLY_TEST, "--refresh", *names)
+        result = await self._try(DOWNLOAD_S, *_EXACTLY, *_ONLY_TEST, "--refresh", *names)
         if not (result.code and (problems := parse_problems(result.err))):
             _require_success(result)
             return []
-        output = await self._run(_DOWNLOAD_S, *_WHAT_FITS, *_ONLY_TEST, _KEEP_METADATA, *names)
+        output = await self._run(DOWNLOAD_S, *_WHAT_FITS, *_ONLY_TEST, _KEEP_METADATA, *names)
         return find_skipped(packages, output, problems)
 
     async def install(self, packages: Sequence[Package]) -> None:
         """Install the packages. After ``download`` this needs no server."""
-        await self._run(_INSTALL_S, *_EXACTLY, _KEEP_METADATA, *(package.full_name for package in packages))
+        await self._run(INSTALL_S, *_EXACTLY, _KEEP_METADATA, *(package.full_name for package in packages))
 
     async def _updates(self, option: str) -> list[Package]:
-        return parse_updates(await self._run(_CHECK_S, "check-update", option))
+        return parse_updates(await self._run(CHECK_S, "check-update", option))
 
     async def _run(self, timeout_s: int, *arguments: str) -> str:
         result = await self._try(timeout_s, *arguments)
@@ -151,5 +149,5 @@ class Dnf:
 
 def _require_success(result: ProcessResult) -> None:
     if result.code not in (0, _HAS_UPDATES):
-        output = " ".join(without_secrets(result.err or result.out).split())[-_REASON_CHARACTERS:]
+        output = " ".join(without_secrets(result.err or result.out).split())[-REASON_CHARACTERS:]
         raise HostError("program-failed", f"dnf failed with exit code {result.code}: {output}")

@@ -237,13 +237,11 @@ async def test_power_failure_in_a_transaction_boots_the_old_kernel_and_names_the
     package = host.repository.package
     packages = (package("glibc"), package("kernel-core"), package("openssl"))
     host.publish(*packages)
+    packages = (await run(host, "check")).packages
     await host.begin_installation(*packages, hold_at=step)
     result, before = await host.driver.result("held"), await host.driver.observe()
-    assert (
-        result.state,
-        by_manager(host, dnf="Dependencies resolved", apt="Reading package lists") in result.output,
-        before.damage,
-    ) == ("running", True, "")
+    first_words = by_manager(host, dnf="Dependencies resolved", apt="Reading package lists")
+    assert (result.state, first_words in result.output, before.damage) == ("running", True, "")
     with pytest.raises(HostError, match="is installing"):
         await host.driver.reboot(before.boot_id)
     host.reset()
@@ -251,19 +249,14 @@ async def test_power_failure_in_a_transaction_boots_the_old_kernel_and_names_the
     await host.driver.request(PackageJob("held", "install", packages))
     assert (await host.driver.result("held")).state == "interrupted"
     after = await host.driver.observe()
-    assert (after.running_kernel, by_manager(host, dnf="glibc", apt="linux-image-6") in after.damage) == (
-        before.running_kernel,
-        True,
-    )
+    assert after.running_kernel == before.running_kernel
+    assert by_manager(host, dnf="glibc", apt="linux-image-6") in after.damage
     assert (await run(host, "install", *packages, expected="failed")).reason == after.damage
     host.repair(after.damage)
     await run(host, "install", *packages)
     after = await host.driver.observe()
-    assert (after.damage, after.newest_kernel, after.default_kernel) == (
-        "",
-        host.repository.KERNELS[1],
-        before.running_kernel,
-    )
+    assert (after.damage, after.check.waiting) == ("", ())
+    assert (after.newest_kernel, after.default_kernel) == (host.repository.KERNELS[1], before.running_kernel)
 
 
 @pytest.mark.host

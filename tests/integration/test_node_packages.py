@@ -41,3 +41,17 @@ def test_packages_of_all_members_are_listed_and_a_silent_one_is_unknown(start_no
     witness.stop()
     assert states(node.call("GET", "/v1/packages")) == ["waiting", "unknown"]
     assert "Warning: w: node w is unreachable" in run(node, "node packages")[1]
+
+
+def test_held_package_of_a_host_with_apt_is_named_below_the_list_and_in_the_plan(start_node: StartNode) -> None:
+    node = start_node("n1").ready()
+    driver = FakePackages(FakeHostState(node.root / "var/lib/girginosvm/fake-host.json"))
+    driver.use_apt("6.12.9+deb13-amd64", {"libc6": "1.0-1", "openssl": "1.0-1"})
+    driver.publish(*(Package(name, "1.1-1", "amd64") for name in ("libc6", "openssl")))
+    with driver.edit() as system:
+        system.held = ["libc6"]
+    assert run(node, "node upgrade --check")[0] == 0
+    answer = node.wait_for("/v1/packages", lambda answer: states(answer) == ["waiting"])
+    assert [(row["name"], row["held"]) for row in answer["packages"]] == [("libc6", True), ("openssl", False)]
+    assert "apt-mark unhold: libc6 (n1)\n" in run(node, "node list --packages")[1]
+    assert "left out: libc6 (held on this host" in run(node, "node upgrade --all --dry-run")[1]

@@ -254,3 +254,16 @@ def test_plan_and_result_name_the_packages_that_are_left_out(open_panel: OpenPan
     page.reload()
     expect(left_out.first).to_be_visible()
     assert faults + check(page, f"hosts-left-out-{look[0]}") == []
+
+
+def test_list_of_a_host_with_apt_marks_held_and_new_packages(open_panel: OpenPanel, nodes: Nodes) -> None:
+    driver = packages_of(nodes["n1"])
+    driver.use_apt("6.12.9+deb13-amd64", {"htop": "1.0-1", "libc6": "1.0-1"})
+    driver.publish(Package("htop", "1.1-1", "amd64"), requires={"libhwloc15": "1.1-1"})
+    driver.publish(*(Package(name, "1.1-1", "amd64") for name in ("libc6", "libhwloc15")))
+    with driver.edit() as system:
+        system.held = ["libc6"]
+    page = open_panel(PAGE)
+    press(page, "Check for packages")
+    expect(page.locator(".package")).to_contain_text(["htop.amd641.0-1 → 1.1-1", "held with apt-mark", "new: 1.1-1"])
+    assert check(page, "hosts-held") == []

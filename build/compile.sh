@@ -16,7 +16,7 @@ say() { echo "exe: $*" >&2; }
 # Names and contents of the files, but not where the checkout is.
 digest() { sha256sum "$@" | sha256sum | cut -c1-16; }
 
-for tool in gcc objdump patchelf ccache flock; do
+for tool in gcc objdump strip patchelf ccache flock; do
     command -v "$tool" >/dev/null || { say "$tool is missing; make tools installs it"; exit 1; }
 done
 
@@ -88,6 +88,8 @@ chmod -R u=rwX,go=rX "$tree"
 # Libraries inside Python packages have names of their own, with a hash. All others belong to the host.
 bundled=$(find "$tree" -name 'lib*.so.*' ! -name 'libpython3*' ! -regex '.*-[0-9a-f]+\.so[.0-9]*' -printf ' %f')
 [ -z "$bundled" ] || { say "these would hide libraries of the host; exclude them in build/nuitka.spec:$bundled"; exit 1; }
+# Some wheels come with symbols for debugging, which are a fifth of the program's size.
+find "$tree" -name '*.so' -exec sh -c '! objdump -t "$0" | grep -q "^0" || strip --strip-unneeded "$0"' {} \;
 # Debian has both names, AlmaLinux only the second.
 find "$tree" -name '_bz2*.so' -exec patchelf --replace-needed libbz2.so.1.0 libbz2.so.1 {} +
 newest=$(find "$tree" -type f \( -name '*.so*' -o -name '*.bin' \) -exec objdump -T {} + 2>/dev/null |

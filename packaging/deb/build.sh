@@ -64,6 +64,7 @@ add_debians_files() {
         add_for_etc "packaging/apparmor/$file" "apparmor.d/$file"
     done < <(find packaging/apparmor -type f -printf '%P\n')
     install -m 0644 packaging/deb/copyright "$doc"
+    install -D -m 0644 packaging/deb/lintian-overrides "$root/usr/share/lintian/overrides/girginosvm"
     printf 'girginosvm (%s) trixie; urgency=medium\n\n  * %s\n\n -- %s  %s\n' "$version" \
         "CHANGELOG.md in the source lists the changes." "$(sed -n 's/^Maintainer: //p' packaging/deb/control)" \
         "$(date -R -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$doc/changelog.Debian.gz"

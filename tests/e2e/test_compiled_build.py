@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab import bare_system
+from tests.support.lab import bare_system, installable, machine
 from tests.support.node_processes import create_qcow2
 
 pytestmark = pytest.mark.build
@@ -73,3 +73,9 @@ def test_workers_back_up_and_restore_without_python(compiled_build: Path, root: 
     done = bare_system.run(root, compiled_build, START_NODE + BACK_UP)
     assert done.returncode == 0, (done, (root / "log").read_text()[-2000:])
     assert set(done.stdout.split()[-2:]) == {"web", "copy"}
+
+
+def test_lintian_reports_no_error_for_its_deb(compiled_build: Path, tmp_path: Path) -> None:
+    """Fails if lintian does. Most of its checks concern executables and libraries, which a stand-in does not have."""
+    package = installable.package_tree(compiled_build, tmp_path, 1, kind="deb")
+    installable.run(*machine.on_machine("lintian", "--allow-root", "--fail-on=error", package))

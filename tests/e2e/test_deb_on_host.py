@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 
 from tests.support.lab import installable
-from tests.support.lab.debian_host import DebianHost, lintian_errors
+from tests.support.lab.debian_host import DebianHost
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import wait_until
 
@@ -176,11 +176,7 @@ def test_file_check_finds_damage_and_repairs_it_from_the_kept_bundle(
 
 
 @pytest.mark.build
-def test_compiled_program_passes_lintian_and_runs_from_the_package(
-    host: DebianHost, compiled_build: Path, tmp_path: Path
-) -> None:
-    package = installable.package_tree(compiled_build, tmp_path, 1, kind="deb")
-    assert lintian_errors(package) == []
-    host.install(package)
+def test_compiled_program_runs_from_the_package(host: DebianHost, compiled_build: Path, tmp_path: Path) -> None:
+    host.install(installable.package_tree(compiled_build, tmp_path, 1, kind="deb"))
     host.run("girginosvm", "selftest", timeout=120)
     assert check(host)[2:] == (set(), set())

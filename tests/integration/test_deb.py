@@ -1,4 +1,7 @@
-"""Builds the deb from a stand-in for the compiled program, and reads it. tests/e2e/test_deb_on_host.py installs it."""
+"""Builds the deb from a stand-in for the compiled program, and reads it.
+
+In tests/e2e, test_compiled_build.py gives the real package to lintian, and test_deb_on_host.py installs it.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,6 @@ import pytest
 
 from girginosvm import __version__
 from tests.support.lab import machine
-from tests.support.lab.debian_host import lintian_errors
 from tests.support.lab.installable import build_package, package_tree, run
 from tests.support.node_processes import REPO
 
@@ -52,10 +54,6 @@ def names_in(package: Path, *fields: str) -> set[str]:
 def test_same_input_gives_same_package(package: Path, tmp_path: Path) -> None:
     assert package.name == f"girginosvm_{__version__}-1_amd64.deb"
     assert build_package(tmp_path, kind="deb").read_bytes() == package.read_bytes()
-
-
-def test_lintian_reports_no_error(package: Path) -> None:
-    assert lintian_errors(package) == []
 
 
 def test_it_has_the_files_of_the_rpm_with_apparmor_instead_of_selinux(unpacked: Path, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from tests.support.lab import installable, machine
+from tests.support.lab import machine
 from tests.support.lab.almalinux_host import ProductHost
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError
@@ -33,12 +33,6 @@ rm -f var/lib/apt/lists/*_*
 echo force-unsafe-io >etc/dpkg/dpkg.cfg.d/lab
 systemctl --quiet --root=. enable libvirtd.service virtlogd.service libvirt-guests.service remote-fs.target
 """
-
-
-def lintian_errors(package: Path) -> list[str]:
-    """Return the errors that the lintian of this machine reports for a package."""
-    command = machine.on_machine("lintian", "--allow-root", "--fail-on=none", "--display-level==error", package)
-    return [line for line in installable.run(*command).splitlines() if not line.startswith("N:")]
 
 
 class DebianHost(ProductHost):

@@ -21,8 +21,18 @@ pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 # Functions of apparmor_scenario.py, in the order in which they run. Both hosts take part in the migration.
 OF_ONE_GUEST: Final = ("start", "consoles", "added_disk", "backup", "moved_disks", "snapshot", "hibernation", "clone")
-WITH_OWN_GUEST: Final = ("ceph", "nfs", "lvm", "drbd", "warm_standby", "live_restore", "imported_guest", "tpm")
-WITH_DENIALS: Final = ("separation", "failed_start")
+WITH_OWN_GUEST: Final = (
+    "ceph",
+    "nfs",
+    "lvm",
+    "drbd",
+    "warm_standby",
+    "restore",
+    "live_restore",
+    "imported_guest",
+    "tpm",
+)
+WITH_DENIALS: Final = ("cancelled_move", "separation", "failed_start")
 ON_FIRST: Final = ("migration", *OF_ONE_GUEST, *WITH_DENIALS)
 ON_SECOND: Final = ("migration", *WITH_OWN_GUEST)
 Result = dict[str, Any]
@@ -71,6 +81,13 @@ def found(result: Result) -> Any:
 def test_feature_works_without_a_denial(result: Result) -> None:
     found(result)
     assert result["denied"] == []
+
+
+@after("cancelled_move")
+def test_cancelled_move_of_two_disks_logs_only_the_denial_that_the_manual_names(result: Result) -> None:
+    second_copy = found(result)[1]
+    assert result["denied"]
+    assert [each for each in result["denied"] if second_copy not in each or 'denied_mask="r"' not in each] == []
 
 
 @after("separation")

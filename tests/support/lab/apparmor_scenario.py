@@ -27,6 +27,7 @@ import libvirt_qemu
 import msgspec
 from msgspec.structs import replace
 
+from girginosvm.core.backup import restores
 from girginosvm.core.backup.exports import SCRATCH_SUFFIX, ExportSpec
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
@@ -53,11 +54,13 @@ from girginosvm.hypervisor import file_ownership, qemu_monitor
 from girginosvm.hypervisor.apparmor import confinement, denials
 from girginosvm.hypervisor.backup.nbd_server import NbdServer
 from girginosvm.hypervisor.backup.reader import open_disk
+from girginosvm.hypervisor.backup.writer import open_for_writing
 from girginosvm.hypervisor.converter import file_disk
 from girginosvm.hypervisor.converter.source_file import SourceFile
 from girginosvm.hypervisor.libvirt import connection as libvirt_connection
 from girginosvm.hypervisor.libvirt import migration as libvirt_migration
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.domain_xml import disk_xml
 from girginosvm.hypervisor.libvirt.host import LibvirtHost
 from girginosvm.hypervisor.storage.backing_chain import read_chain
 from girginosvm.hypervisor.trial import guest_image
@@ -312,6 +315,23 @@ async def moved_disks(guests: Guests) -> None:
     await guests.write(vm, "m")
 
 
+async def cancelled_move(guests: Guests) -> list[str]:
+    """Return the paths of the two copies. They are begun here, since the driver would finish them too soon."""
+    vm = await guests.with_two_disks()
+    copies = [await guests.disk(_OTHER_POOL, disk.target, has_image=False) for disk in vm.disks[:-1]]
+
+    def begin(domain: Any) -> None:
+        flags = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
+        for copy in copies:
+            domain.blockCopy(copy.target, disk_xml(copy), None, flags)
+
+    await guests.call(vm, begin)
+    await guests.host.migrations.cancel(vm.id)
+    assert "<mirror" not in await guests.call(vm, lambda domain: domain.XMLDesc(0))
+    await guests.write(vm, "x")
+    return [copy.path for copy in copies]
+
+
 async def hibernation(guests: Guests) -> None:
     vm, memory = await guests.shared(), f"{STORAGE_DIRECTORY}/{uuid.uuid4()}.hibernated"
     await guests.host.snapshots.save_memory(vm.id, memory)
@@ -322,7 +342,7 @@ async def hibernation(guests: Guests) -> None:
 
 
 async def clone(guests: Guests) -> None:
-    """Of a running guest. A restore that is not live starts its VM from such a copy, too."""
+    """Of a running guest."""
     vm, disk = await guests.shared(), await guests.disk(has_image=False)
     spec = SnapshotSpec(vm=vm.id, id=str(uuid.uuid4()), disks=vm.disks[:1])
     await guests.write(vm, "c")
@@ -332,6 +352,24 @@ async def clone(guests: Guests) -> None:
     copy = await guests.start(guests.spec(disk))
     await guests.qemu_io(copy, disk, f"read -P {ord('c')} {_FREE_OFFSET} 4096")
     await guests.end(copy)
+
+
+async def restore(guests: Guests) -> None:
+    """In place: the same VM starts again, from a new disk with what its backup has read."""
+    old, new = await guests.disk(), await guests.disk(_OTHER_POOL, has_image=False)
+    vm = await guests.start(guests.spec(old))
+    await guests.write(vm, "r")
+    spec = ExportSpec(vm=vm.id, backup="full", destination="near", disks={"disk0": old}, scratch_directory=_OTHER_POOL)
+    (exported,) = (await guests.host.disk_exports.begin(spec)).disks
+    target = restores.TargetDisk(name="disk0", path=new.path, format=new.format, size_bytes=_DISK_BYTES)
+    with open_disk(exported) as source, open_for_writing(target) as write:
+        for offset in range(0, _DISK_BYTES, MIB):
+            write(offset, bytes(source.read(offset, MIB)))
+    assert await guests.host.disk_exports.finish(vm.id, succeeded=True)
+    await guests.end(vm)
+    vm = await guests.start(guests.spec(new, vm=vm.id))
+    await guests.qemu_io(vm, new, f"read -P {ord('r')} {_FREE_OFFSET} 4096")
+    await guests.end(vm)
 
 
 async def live_restore(guests: Guests) -> None:

@@ -13,7 +13,6 @@ from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.replication.replica.service import uses_replicas
 from girginosvm.features.shared.vm_view import VmView
-from girginosvm.features.vm.pause.records import is_hibernated
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -74,7 +73,8 @@ def _state(reader: Reader, vm: VmView, standby: str, *, is_on: bool) -> tuple[St
     if reader.viewpoint.cut_off:
         return "unknown", message("ha.unknown")
     if not is_on:
-        is_saved = reader.has_table("vm_hibernation") and is_hibernated(reader, vm.id)
+        saved_sql = "SELECT 1 FROM vm_hibernation WHERE vm = ? AND generation > 0"
+        is_saved = reader.has_table("vm_hibernation") and reader.one(saved_sql, (vm.id,)) is not None
         return "stopped", message("ha.hibernated") if is_saved else message("ha.stopped")
     if not load_policy(reader).armed:
         return "unprotected", message("ha.disarmed")

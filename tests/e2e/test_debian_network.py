@@ -66,7 +66,7 @@ def reaches_api(host: DebianHost) -> bool:
 
 
 def test_change_of_the_network_is_refused_with_the_way_to_switch(host: DebianHost) -> None:
-    change = ("node", "interface", "set", "br0", "--bridge-port", "eno1", "--all", "--dry-run")
+    change = ("node", "interface", "set", "br0", "--bridge-port", "eno1", "--all", "--yes")
     refusal = host.run("girginosvm", *change, check=False)
     assert refusal.returncode
     assert "package network-manager: girginosvm explain interface-unmanaged" in " ".join(refusal.stderr.split())
@@ -126,14 +126,16 @@ def test_steps_of_the_error_page_give_the_card_to_network_manager(add_programs: 
     install, *steps, reboot = re.findall(r"^    (\S.*)", page, re.MULTILINE)
     assert (install, reboot) == ("apt install network-manager", "systemctl reboot")
     assert "\n".join((install, *steps, reboot)) in (ROOT / "docs/network/host-network.md").read_text()
-    with SystemdHost(prepare=f"{add_programs}systemctl --root=. enable NetworkManager\n") as host:
+    with SystemdHost(prepare=f"{add_programs}systemctl --root=. enable NetworkManager networking\n") as host:
         connect_with_ifupdown(host)
         host.run("systemctl", "restart", "NetworkManager")
+        state = ("nmcli", "-g", "GENERAL.STATE", "device", "show", "eno1")
+        assert "unmanaged" in host.run(*state).stdout
         for step in steps:
             host.run(*shlex.split(step))
         host.shut_down()
         host.start()
         host.run("sh", "-ec", CABLE)
-        state = ("nmcli", "-g", "GENERAL.STATE", "device", "show", "eno1")
         wait_until(lambda: host.run(*state, check=False).stdout == "100 (connected)\n", 30, "the profile")
         assert "default via 192.0.2.1 dev eno1" in host.run("ip", "route").stdout
+        assert host.run("systemctl", "is-active", "networking", check=False).stdout == "active\n"

@@ -16,8 +16,11 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import HostError
+from girginosvm.core import settings
+from girginosvm.core.errors import HostError, Invalid
+from girginosvm.daemon.diagnostics.apparmor_facts import apparmor_facts
 from girginosvm.features.administration.selftest.requests import SelftestReport, SelftestStep
+from girginosvm.features.monitoring.diagnostics.node_checks import judge_apparmor
 from girginosvm.hypervisor import selinux, selinux_denials
 from girginosvm.hypervisor.apparmor import confinement
 from girginosvm.hypervisor.apparmor import denials as apparmor_denials
@@ -51,9 +54,22 @@ def run(root: str) -> int:
         hint = "an older release still runs: systemctl restart girginosvm-raft girginosvm" if is_older else error.hint
         _print(f"the host was not tested: {error.detail}; next: {hint}")
         return int(error.exit_code)
+    warnings = check_confinement(root)
     if confinement.is_enabled():
-        return print_report(report.steps, check_apparmor(started_s))
-    return print_report(report.steps, check_selinux(selinux.mode(), selinux_denials.log_path(), started_s))
+        denials = [step for step in check_apparmor(started_s) if step.state != "ok" or not warnings]
+        return print_report(report.steps, [*warnings, *denials])
+    return print_report(report.steps, warnings or check_selinux(selinux.mode(), selinux_denials.log_path(), started_s))
+
+
+def check_confinement(root: str) -> list[SelftestStep]:
+    """Return a warning for each reason why AppArmor does not confine guests as it should. It then denies nothing."""
+    try:
+        config = settings.load(root, os.environ)
+    except Invalid:  # `doctor` reports wrong settings
+        return []
+    found = asyncio.run(apparmor_facts(config, int(time.time() * 1000)))
+    checks = judge_apparmor(msgspec.structs.replace(found, denied=())) if found else []
+    return [SelftestStep("AppArmor", "warn", check.says, check.next) for check in checks if check.state != "ok"]
 
 
 def check_apparmor(started_s: float) -> list[SelftestStep]:

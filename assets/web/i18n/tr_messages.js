@@ -335,7 +335,7 @@ export default {
   "advice.selinux.pool": "semanage fcontext -a -t {expected} '{path}(/.*)?'; restorecon -R {path}",
   "advice.apparmor.boot": "/etc/default/grub içindeki çekirdek seçeneklerinden apparmor=0 ve security= seçeneklerini kaldırın, update-grub komutunu çalıştırın ve sunucuyu yeniden başlatın",
   "advice.apparmor.libvirt": "/etc/libvirt/qemu.conf dosyasından security_driver ayarını kaldırın ve şunu çalıştırın: systemctl restart apparmor libvirtd",
-  "advice.apparmor.reinstall": "dpkg-reconfigure girginosvm",
+  "advice.apparmor.reinstall": "dpkg-reconfigure girginosvm; kaynak koddan kurulan bir düğümde packaging/apparmor dizininin içeriğini /etc/apparmor.d altına kopyalayın",
   "advice.apparmor.restart": "ayarlıysa /etc/libvirt/qemu.conf dosyasından security_default_confined ayarını kaldırın, sonra bu sanal makineleri durdurup başlatın",
   "advice.apparmor.log": "journalctl -b --grep 'apparmor=.DENIED'",
   "advice.machines.twice": "girginosvm vm show {id}; yanlış olan bu sunucudaki kopyaysa: virsh destroy {domain}; virsh undefine --nvram {domain}",

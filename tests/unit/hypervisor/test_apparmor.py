@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import libvirt
 import pytest
@@ -111,6 +111,24 @@ async def test_doctor_misses_apparmor_only_where_our_rules_are_installed(
     monkeypatch.setattr(confinement, "is_enabled", lambda: False)
     monkeypatch.setattr(confinement, "missing_rule_files", lambda: missing)
     assert await apparmor_facts(Settings(), 0) == expected
+
+
+@pytest.mark.parametrize(
+    ("found", "warnings"),
+    [
+        (None, []),
+        (AppArmor(denied=("an access before the test",)), []),
+        (AppArmor(is_enabled=False), ["AppArmor is off, so it does not keep one guest from the disks of another"]),
+        (AppArmor(is_used_by_libvirt=False), ["libvirt does not use AppArmor, so guests are not confined"]),
+        (AppArmor(missing_rules=("/a",)), ["/a is missing, so AppArmor denies backups and migrations"]),
+    ],
+)
+def test_selftest_warns_if_guests_are_not_confined(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, found: AppArmor | None, warnings: list[str]
+) -> None:
+    monkeypatch.setattr(selftest_host, "apparmor_facts", AsyncMock(return_value=found))
+    steps = selftest_host.check_confinement(str(tmp_path))
+    assert [(step.state, step.says) for step in steps] == [("warn", warning) for warning in warnings]
 
 
 def test_selftest_lists_each_denial_once_and_names_it_in_its_last_line(

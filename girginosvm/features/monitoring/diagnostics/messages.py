@@ -347,7 +347,10 @@ ADVICE: Final = {
     "apparmor.libvirt": (
         "remove security_driver from /etc/libvirt/qemu.conf, and run: systemctl restart apparmor libvirtd"
     ),
-    "apparmor.reinstall": "dpkg-reconfigure girginosvm",
+    "apparmor.reinstall": (
+        "dpkg-reconfigure girginosvm; on a node that was installed from source, copy the contents of "
+        "packaging/apparmor into /etc/apparmor.d"
+    ),
     "apparmor.restart": (
         "remove security_default_confined from /etc/libvirt/qemu.conf if it is set, and stop and start these VMs"
     ),

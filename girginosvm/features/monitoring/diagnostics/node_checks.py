@@ -7,7 +7,14 @@ from typing import Final
 from girginosvm.core.parsing.units import GIB, MIB, format_size
 from girginosvm.core.texts.stored_messages import decode_value
 from girginosvm.features.cluster.operation.service import running_operations
-from girginosvm.features.monitoring.diagnostics.facts import Certificate, Facts, FileSystem, OrphanDomain, Situation
+from girginosvm.features.monitoring.diagnostics.facts import (
+    AppArmor,
+    Certificate,
+    Facts,
+    FileSystem,
+    OrphanDomain,
+    Situation,
+)
 from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.monitoring.diagnostics.responses import Check, State
 from girginosvm.features.network.firewall.size_limit import oversized_firewalls
@@ -213,9 +220,11 @@ def check_selinux(facts: Facts) -> list[Check]:
 
 def check_apparmor(facts: Facts) -> list[Check]:
     """AppArmor confines each guest, and lets it use its own files and sockets."""
-    found = facts.apparmor
-    if found is None:
-        return []
+    return [] if facts.apparmor is None else judge_apparmor(facts.apparmor)
+
+
+def judge_apparmor(found: AppArmor) -> list[Check]:
+    """Return the results of the check of AppArmor. ``selftest --host`` shows them, too."""
     if not found.is_enabled:
         return [check_result("apparmor", "warn", "apparmor.off", "apparmor.boot")]
     if not found.is_used_by_libvirt:

@@ -74,6 +74,7 @@ same_bundle() { cmp -s "$1/SHA256SUMS" "$2/SHA256SUMS"; }
 #   package_obstacle                          why no package can be installed until the operator acts, if that is so
 #   settle_package RELEASE                    succeeds if only this release is installed, and is undamaged
 #   has_requirements BUNDLE                   whether it has the packages that ours requires
+#   requirements_fault BUNDLE                 why those do not fit the packages of this host, if that is known
 #   add_package BUNDLE                        installs or repairs it with what it requires, and restarts the services
 #   unpack_package BUNDLE DIRECTORY           runs none of its scripts
 #   test_package, replace_package BUNDLE      for an update: only our package, and no service is restarted
@@ -93,6 +94,7 @@ use_rpm() {
     last_package_change() { rpm -qa --qf '%{INSTALLTID}\n' | sort -n | tail -n 1; }
     package_obstacle() { :; }
     has_requirements() { [ -d "$1/packages/repodata" ]; }
+    requirements_fault() { :; }
     package_files() { rpm -ql girginosvm; }
     remove_unfinished() { rm -f "$1;"????????; }
 
@@ -141,6 +143,7 @@ use_deb() {
     # With these, apt neither reads nor writes the host's sources, lists and caches.
     NO_SOURCES=(-o Dir::Etc::SourceList=/dev/null -o Dir::Etc::SourceParts=/dev/null -o APT::Default-Release=
         -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= -o APT::Sandbox::User=root)
+    BUNDLE_SOURCE=("${NO_SOURCES[@]}" -o "Dir::Etc::SourceList=$SOURCE/sources.list" -o "Dir::State::Lists=$SOURCE/lists")
 
     package_of() { echo "$1"/packages/girginosvm_[0-9]*.deb; }
     release_of() { dpkg-deb --field "$(package_of "$1")" Version 2>/dev/null; }
@@ -170,14 +173,35 @@ use_deb() {
             [ "$(dpkg --verify girginosvm | grep -cvE ' c /| /usr/share/(doc|man)/')" = 0 ]
     }
 
+    write_source() {
+        rm -rf $SOURCE
+        mkdir -p $SOURCE/lists/partial
+        echo "deb [trusted=yes] file:$1/packages/debian ./" >$SOURCE/sources.list
+    }
+
+    # Some packages, such as those of systemd, need each other in exactly the same version.
+    requirements_fault() {
+        local output removed
+        has_requirements "$1" && [ -z "$(package_obstacle)$(unfinished_packages)$(ls /var/lib/dpkg/updates)" ] || return 0
+        write_source "$1"
+        apt-get -q "${BUNDLE_SOURCE[@]}" update </dev/null >/dev/null 2>&1 || return 0 # add_package logs why
+        if output=$("${APT[@]}" "${BUNDLE_SOURCE[@]}" -o APT::Get::Remove=true --simulate install "$(package_of "$1")" 2>&1); then
+            removed=$(awk '$1 == "Remv" { print $2 }' <<<"$output" | paste -sd ' ')
+            [ -z "$removed" ] || echo "apt would have to remove $removed, because the bundle has no matching version;" \
+                "add these names to the download of the required packages, and make the bundle again"
+        else
+            echo "the packages in the bundle do not fit those of this host, which may be newer" \
+                "($(unmet_requirements "$output" | xargs -d '\n' | tr -s ' ' | sed 's/^ //'));" \
+                "download the required packages again, and make the bundle again"
+        fi
+    }
+
     add_package() {
         local package sources=() wanted=()
         package=$(package_of "$1")
         if has_requirements "$1"; then
-            rm -rf $SOURCE
-            mkdir -p $SOURCE/lists/partial
-            echo "deb [trusted=yes] file:$1/packages/debian ./" >$SOURCE/sources.list
-            sources=("${NO_SOURCES[@]}" -o "Dir::Etc::SourceList=$SOURCE/sources.list" -o "Dir::State::Lists=$SOURCE/lists")
+            write_source "$1"
+            sources=("${BUNDLE_SOURCE[@]}")
         fi
         # If a repository does not answer, the installation shows whether it is needed.
         apt-get -q "${sources[@]}" update </dev/null >>$LOG 2>&1 || :
@@ -208,7 +232,7 @@ use_deb() {
         [ -z "$holder" ] || { echo "its database is $LOCKED $holder"; return 1; }
         [ -z "$obstacle" ] || { echo "$obstacle"; return 1; }
         output=$("${APT[@]}" -qq "${NO_SOURCES[@]}" --simulate install "$(package_of "$1")" 2>&1) ||
-            { grep -E '(Depends|Conflicts|Breaks): |^E: ' <<<"$output" || echo "$output"; return 1; }
+            { unmet_requirements "$output"; return 1; }
     }
 
     replace_package() {
@@ -220,6 +244,7 @@ use_deb() {
 
 dpkg_field() { dpkg-query --show --showformat "\${$2}\n" "$1" 2>/dev/null || :; }
 is_present() { [[ $(dpkg_field "$1" db:Status-Status) =~ ^(installed|unpacked|half-|triggers-) ]]; }
+unmet_requirements() { grep -E '(Depends|Conflicts|Breaks): |^E: ' <<<"$1" || echo "$1"; } # in the output of apt
 unfinished_packages() {
     dpkg-query --show --showformat '${db:Status-Status} ${db:Status-Eflag} ${binary:Package}\n' |
         awk '$1 ~ /^(unpacked|half-)/ || $2 != "ok" { print $3 }'
@@ -546,6 +571,8 @@ check_release() {
             problem "this host cannot go back to $new: $reason"
         fi
     done
+    reason=$(requirements_fault $NEW)
+    [ -z "$reason" ] || problem "$reason"
     [ "$(date +%s)" -ge "$built" ] ||
         problem "the clock is wrong: it shows $(date), before this release was made; set it with timedatectl set-time"
 }

@@ -24,6 +24,7 @@ pytestmark = [pytest.mark.host, pytest.mark.soak]
 
 REQUIRED: Final = "swtpm-tools"
 RECOMMENDED: Final = "ldap-utils"
+LIBRARY: Final = "library"  # which REQUIRED needs in exactly its own version
 NOT_OURS: Final = "recommended-by-another"
 PREPARE: Final = f"""
 rm -f dev/kvm
@@ -54,12 +55,14 @@ class Releases(NamedTuple):
     dependencies: Path
 
 
-def build_stand_in(folder: Path, name: str, *fields: str, files: dict[str, str] | None = None) -> None:
+def build_stand_in(
+    folder: Path, name: str, *fields: str, version: int = 99, files: dict[str, str] | None = None
+) -> Path:
     """Put a package into ``folder``, under the name that apt gives it."""
     root = folder.with_name(f"root-{name}")
     control = (
         f"Package: {name}",
-        "Version: 1:99",
+        f"Version: 1:{version}",
         "Architecture: all",
         "Maintainer: none",
         *fields,
@@ -69,7 +72,9 @@ def build_stand_in(folder: Path, name: str, *fields: str, files: dict[str, str] 
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_text(text)
         (root / path).chmod(0o755 if text.startswith("#!") else 0o644)
-    installable.run("dpkg-deb", "--build", root, folder / f"{name}_1%3a99_all.deb")
+    package = folder / f"{name}_1%3a{version}_all.deb"
+    installable.run("dpkg-deb", "--build", root, package)
+    return package
 
 
 @pytest.fixture(scope="module")
@@ -83,8 +88,8 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> Releases:
     build_stand_in(dependencies, "distribution", f"Provides: {provides}")
     files = {"DEBIAN/preinst": KILLING_SCRIPT, "DEBIAN/postinst": KILLING_SCRIPT}
     files |= {"etc/stand-in.conf": "of the package\n", "DEBIAN/conffiles": "/etc/stand-in.conf\n"}
-    build_stand_in(dependencies, REQUIRED, f"Recommends: {NOT_OURS}", files=files)
-    for name in (RECOMMENDED, NOT_OURS):
+    build_stand_in(dependencies, REQUIRED, f"Depends: {LIBRARY} (= 1:99)", f"Recommends: {NOT_OURS}", files=files)
+    for name in (LIBRARY, RECOMMENDED, NOT_OURS):
         build_stand_in(dependencies, name)
     first = build_bundle(folder / "old", [rpm, old], key, dependencies)
     return Releases(first, build_bundle(folder / "new", [new], key, dependencies), old, key, dependencies)
@@ -137,7 +142,7 @@ def test_killed_dpkg_is_continued_from_the_bundle_alone_and_the_host_is_repaired
             host.run("dpkg", "--unpack", "/root/package.deb")
     code, output = host.run_installer("--mode=node", NO_VM)
     assert (code, "firewall" in output) == (0, False), output
-    assert host.packages() - before == {"girginosvm", REQUIRED, RECOMMENDED}
+    assert host.packages() - before == {"girginosvm", REQUIRED, LIBRARY, RECOMMENDED}
     assert (host.files / "etc/stand-in.conf").read_text() == "of the operator\n"
     assert host.run("sh", "-c", SETTINGS_OF_APT).stdout == settings
     assert [path.name for path in (host.files / KEPT[1:]).parent.glob("installer*")] == ["installer"]
@@ -163,6 +168,21 @@ def test_killed_dpkg_is_continued_from_the_bundle_alone_and_the_host_is_repaired
     host.run("apt-mark", "hold", "girginosvm")
     code, output = host.run_installer(NO_VM)
     assert (code, "nothing was changed: the package girginosvm is held" in output) == (1, True), output
+
+
+def test_bundle_whose_packages_do_not_fit_the_host_changes_nothing(host: Debian, tmp_path: Path) -> None:
+    """As with systemd on a host from another point release."""
+    folder = tmp_path / "packages"
+    folder.mkdir()
+    for version, reason in ((98, "apt would have to remove companion,"), (100, f"Depends: {LIBRARY} (= 1:99)")):
+        host.run("dpkg", "--purge", "companion")
+        host.install(
+            build_stand_in(folder, LIBRARY, version=version),
+            build_stand_in(folder, "companion", f"Depends: {LIBRARY} (= 1:{version})", version=version),
+        )
+        code, output = host.run_installer("--mode=node")
+        assert (code, "nothing was changed" in output, reason in output) == (1, True, True), output
+        assert (host.installed(), (host.files / "var/lib/girginosvm").exists()) == ("", False)
 
 
 def test_obstacles_are_named_and_repositories_are_used(host: Debian, releases: Releases, tmp_path: Path) -> None:

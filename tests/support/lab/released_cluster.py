@@ -56,6 +56,7 @@ class ReleasePublisher(RealPublisher):
             compileall.compile_dir(source / "girginosvm", quiet=1)
         date = str(int((self.source / "pyproject.toml").stat().st_mtime))  # that of the commit
         self._publish(self.oldest, _PROGRAM.format(source="previous"), self.source, SOURCE_DATE_EPOCH=date)
+        self.packages["deb"] = {}  # the earlier release has to accept a bundle with both packages
         self._publish(__version__, _PROGRAM.format(source="checkout"))
 
 

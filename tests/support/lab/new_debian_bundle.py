@@ -24,8 +24,6 @@ def compiled_package() -> Path:
 def compiled_bundle(dependencies: Path | None = None) -> Path:
     """The installer with that deb, and with the packages in the directory ``dependencies``."""
     folder = _built()
-    if not (folder / "key").exists():
-        installable.create_key(folder / "key")
     output = folder / ("with-dependencies" if dependencies else "alone")
     return installable.build_bundle(output, compiled_package(), folder / "key", dependencies)
 
@@ -46,4 +44,6 @@ def _built() -> Path:
             installable.package_tree(work / "girginosvm.dist", work, 1, kind="deb")
             shutil.rmtree(work / "girginosvm.dist")
             work.rename(folder)
+        if not (folder / "key").exists():
+            installable.create_key(folder / "key")
     return folder

@@ -1,6 +1,6 @@
 """The system disk of a new Debian 13 (``build/debian/create.sh``). It is made once, and hosts write to overlays of it.
 
-The lab adds only its agent, and a service that gives each host its name and addresses.
+The lab adds its agent and a service that gives each host its name and addresses, and switches one timer off.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ BOOT_OPTIONS: Final = (
 _FILES: Final = {
     "usr/local/lib/lab/kernel_agent.py": AGENT.read_text(),
     "etc/default/grub.d/lab.cfg": f'GRUB_CMDLINE_LINUX="{BOOT_OPTIONS}"\nGRUB_TIMEOUT=0\nGRUB_TERMINAL=console\n',
+    # Masked: at the next full hour, it would take the only processor to read the changelogs of all packages.
+    "etc/systemd/system/apt-listchanges.timer": "",
     # QEMU hands the script to systemd.
     "etc/systemd/system/lab-identity.service": """[Unit]
 DefaultDependencies=no

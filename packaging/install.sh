@@ -668,7 +668,8 @@ open_firewall() {
     local ports="TCP ports 80, 1995 to 1998, 7789 to 7988, 49152 to 49215 and UDP ports 1995, 4789"
     if ! firewall-cmd --state >/dev/null 2>&1; then
         other=$(other_firewall)
-        [ -z "$other" ] || warn "the firewall $other drops packets to this host; it has to let in $ports"
+        [ -z "$other" ] || warn "the firewall $other drops packets to this host; it has to let in $ports," \
+            "and for encryption UDP ports 7789, 7790, without a condition such as 'ct state new'"
         return
     fi
     for own in "$(node_address)" $(setting replication_address); do

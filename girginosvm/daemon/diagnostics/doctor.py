@@ -235,7 +235,7 @@ class Doctor:
         if is_routine:
             return found
         address = next((row.api for row in snapshot.view.rows if row.id == self._context.node), "")
-        firewall = await host_firewall_facts(self._config, found.ports, is_alone=not apis, is_ipv6="[" in address)
+        firewall = await host_firewall_facts(self._context, found.ports, is_alone=not apis, is_ipv6="[" in address)
         return await self._with_slow_facts(msgspec.structs.replace(found, host_firewall=firewall), expected)
 
     async def _with_slow_facts(self, found: Facts, expected: Expected) -> Facts:

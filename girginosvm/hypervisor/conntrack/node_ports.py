@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.host.connection_types import TrackingSpec
+from girginosvm.core.host.connection_types import PortRange, TrackingSpec
 from girginosvm.core.host.network_types import VXLAN_PORT
 from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.hypervisor.conntrack.masquerading import FIRST_PORT, LAST_PORT
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
-_DRBD_PORTS: Final = "7789-7988"
+_DRBD: Final = PortRange("tcp", 7789, 7988)
+_DRBD_PORTS: Final = f"{_DRBD.first}-{_DRBD.last}"
 # The flags tell probes from a connection of this host that has got their port as its own.
 _PROBE: Final = f"tcp dport {PROBE_PORT} tcp flags & (syn | ack) == syn"
 _PROBE_ANSWER: Final = f"tcp sport {PROBE_PORT} tcp flags & rst == rst"
@@ -61,6 +62,15 @@ def bridge_definitions(spec: TrackingSpec) -> str:
     whole = f"meta pkttype host {_UNFRAGMENTED[_family_of(spec.replication_address)]}"
     rules += [f"{whole} {rule}" for rule in _replication_rules(spec)[0]]
     return chain("node_arriving", [hook("prerouting", -270), *rules])
+
+
+def untracked_ports(spec: TrackingSpec) -> set[PortRange]:
+    """Return the ports at which packets from the other nodes arrive untracked, by these rules."""
+    if not spec.address:
+        return set()
+    tcp = (spec.api_port, spec.raft_port, spec.center_port, PROBE_PORT)
+    udp = (spec.raft_port, VXLAN_PORT)
+    return {_DRBD, *(PortRange("tcp", port, port) for port in tcp), *(PortRange("udp", port, port) for port in udp)}
 
 
 def _replication_rules(spec: TrackingSpec) -> tuple[list[str], list[str]]:

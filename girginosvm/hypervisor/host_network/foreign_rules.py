@@ -18,9 +18,12 @@ from girginosvm.hypervisor.process import run
 
 Hook = Literal["input", "forward"]
 Ports = tuple[tuple[int, int], ...]
+# What connection tracking says of the first packet. The node exempts most of its own ports from tracking.
+State = Literal["new", "untracked"]
 
 # The installer opens the ports in firewalld.
 _SKIPPED_TABLES: Final = ("girginosvm", "firewalld", "libvirt")
+_STATES: Final[tuple[State, ...]] = ("new", "untracked")
 
 
 class Rule(msgspec.Struct):
@@ -30,12 +33,13 @@ class Rule(msgspec.Struct):
     target: str = ""
     protocols: tuple[str, ...] = ()
     ports: Ports = ()
+    states: tuple[State, ...] = _STATES
     is_uncertain: bool = False
 
-    def matches(self, protocol: str, port: int) -> bool:
-        """Return whether protocol and port fit."""
+    def matches(self, protocol: str, port: int, state: State) -> bool:
+        """Return whether protocol, port and state fit."""
         has_port = not self.ports or any(first <= port <= last for first, last in self.ports)
-        return has_port and (not self.protocols or protocol in self.protocols)
+        return has_port and state in self.states and (not self.protocols or protocol in self.protocols)
 
 
 class Table(msgspec.Struct):
@@ -45,19 +49,19 @@ class Table(msgspec.Struct):
     chains: dict[str, list[Rule]] = {}
     bases: dict[str, tuple[str, str]] = {}
 
-    def drops(self, hook: Hook, protocol: str, port: int) -> bool:
+    def drops(self, hook: Hook, protocol: str, port: int, state: State = "new") -> bool:
         """Return whether this table drops a new connection to this port from every other host."""
         for chain, (its_hook, policy) in self.bases.items():
-            outcomes = self._outcomes(chain, protocol, port) if its_hook == hook else {"accept"}
+            outcomes = self._outcomes(chain, protocol, port, state) if its_hook == hook else {"accept"}
             if "accept" not in outcomes and (policy == "drop" or "return" not in outcomes):
                 return True
         return False
 
-    def _outcomes(self, chain: str, protocol: str, port: int) -> set[str]:
+    def _outcomes(self, chain: str, protocol: str, port: int, state: State) -> set[str]:
         """Return which of accept, drop and return can happen in a chain. The kernel allows no loop of jumps."""
         outcomes: set[str] = set()
-        for rule in (rule for rule in self.chains[chain] if rule.matches(protocol, port)):
-            found = self._outcomes(rule.target, protocol, port) if rule.target else {rule.verdict}
+        for rule in (rule for rule in self.chains[chain] if rule.matches(protocol, port, state)):
+            found = self._outcomes(rule.target, protocol, port, state) if rule.target else {rule.verdict}
             comes_back = rule.verdict == "jump" and "return" in found
             outcomes |= found - {"return"} if comes_back else found
             if not (comes_back or rule.is_uncertain):
@@ -118,8 +122,7 @@ def _iptables_rule(words: list[str], table: Table) -> Rule | None:
             parts = [part.split(":") for part in value.split(",")]
             rule.ports = tuple((int(part[0]), int(part[-1])) for part in parts)
         elif option in ("--ctstate", "--state"):
-            if "NEW" not in value:
-                return None
+            rule.states = tuple(state for state in rule.states if state.upper() in value.split(","))
         elif (option, value) == ("-i", "lo") or option == "--sport":
             return None
         elif option in ("-j", "-g") and value in table.chains:
@@ -141,10 +144,16 @@ def parse_nftables(name: str, objects: list[dict[str, Any]]) -> Table:
             if "hook" in chain:
                 table.bases[chain["name"]] = (chain["hook"], chain.get("policy", "accept"))
     for listed in (item["rule"] for item in objects if "rule" in item):
-        for statements in _without_maps(listed["expr"]):
-            if rule := _nftables_rule(statements, sets):
-                table.chains[listed["chain"]].append(rule)
+        table.chains[listed["chain"]] += _nftables_rules(listed["expr"], sets)
     return table
+
+
+def _nftables_rules(statements: list[dict[str, Any]], sets: dict[str, list[Any]]) -> list[Rule]:
+    """A rule of an unknown form may accept anything."""
+    try:
+        return [rule for each in _without_maps(statements) if (rule := _nftables_rule(each, sets))]
+    except (ValueError, TypeError, LookupError, AttributeError):
+        return [Rule("accept", is_uncertain=True)]
 
 
 def _without_maps(statements: list[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
@@ -188,7 +197,7 @@ def _add_match(rule: Rule, left: dict[str, Any], values: list[Any]) -> bool:
     """Narrow a rule by one comparison. Returns False if no new connection from another host matches it."""
     match left:
         case {"ct": {"key": "state"}}:
-            return "new" in values
+            rule.states = tuple(state for state in rule.states if state in values)
         case {"meta": {"key": "iif" | "iifname"}} if values == ["lo"]:
             return False
         case {"meta": {"key": "l4proto"}} | {"payload": {"field": "protocol" | "nexthdr"}}:

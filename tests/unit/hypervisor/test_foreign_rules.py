@@ -65,3 +65,30 @@ def test_table_of_nftables(policy, rules, is_dropped):
 def test_table_of_iptables(rule, is_dropped):
     table = parse_iptables(f"*filter\n:INPUT DROP [0:0]\n:own - [0:0]\n-A INPUT -j own\n-A own {rule}\nCOMMIT\n")
     assert table.drops("input", "tcp", 1996) == is_dropped
+
+
+@pytest.mark.parametrize("states", [["new"], ["untracked"], ["new", "untracked"], ["established"]])
+@pytest.mark.parametrize("state", ["new", "untracked"])
+def test_rule_with_states_accepts_only_packets_in_one_of_them(states, state):
+    chain = {"chain": {"name": "input", "hook": "input", "policy": "drop"}}
+    tables = (
+        parse_nftables("filter", [chain, {"rule": {"chain": "input", "expr": [equals(STATE, states), ACCEPT]}}]),
+        parse_iptables(f":INPUT DROP [0:0]\n-A INPUT -m state --state {','.join(states).upper()} -j ACCEPT\n"),
+    )
+    assert [table.drops("input", "tcp", 1996, state) for table in tables] == [state not in states] * 2
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        [port("*"), DROP],
+        [port({"prefix": {"addr": 1024, "len": 6}}), ACCEPT],
+        [{"vmap": {"key": STATE, "data": {"later": []}}}],
+        [{"jump": None}],
+        ["later"],
+    ],
+)
+def test_rule_of_an_unknown_form_may_accept_and_other_chains_are_still_judged(rule):
+    chains = [{"chain": {"name": hook, "hook": hook, "policy": "drop"}} for hook in ("input", "forward")]
+    table = parse_nftables("filter", [*chains, {"rule": {"chain": "input", "expr": rule}}])
+    assert (table.drops("input", "tcp", 1996), table.drops("forward", "tcp", 1996)) == (False, True)

@@ -68,7 +68,8 @@ Check that this installation is complete. Uses a temporary directory and
 simulated VMs; the node and the VMs of this host are not affected.
 
 With --host, the running node tests this host instead: it starts a real VM of
-64 MiB with a filter and a snapshot, and deletes it. SELinux denials are listed.
+64 MiB with a filter and a snapshot, and deletes it. It lists what SELinux or
+AppArmor has denied.
 This needs root and no quorum; other VMs and other nodes are not affected.
 
 With --cluster, all nodes run the acceptance test. Its options and exit codes:

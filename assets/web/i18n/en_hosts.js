@@ -55,7 +55,7 @@ export default {
   "field.run-scope": "Install",
   "hint.run-scope": "This never updates girginosvm itself.",
   "field.run-exclude": "Exclude",
-  "hint.run-exclude": "Names of packages, or patterns such as kernel*. They keep waiting for a later run.",
+  "hint.run-exclude": "Names of packages, or patterns such as kernel* (AlmaLinux) or linux-image* (Debian). They keep waiting for a later run.",
   "field.run-at": "Begin",
   "hint.run-at": "In your time zone. Empty: at once.",
   "field.stop_unmovable": "Shut down VMs that cannot move",

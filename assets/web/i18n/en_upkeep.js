@@ -238,7 +238,7 @@ export default {
   "selftest.step.restore": "Restore",
   "selftest.step.uefi": "UEFI and TPM",
   "selftest.step.delete": "Deletion",
-  "selftest.step.selinux": "SELinux",
+  "selftest.step.selinux": "SELinux or AppArmor",
   "update.hosts": "Hosts",
   "update.releases": "Releases",
   "update.installed": "Installed",

@@ -55,7 +55,7 @@ export default {
   "field.run-scope": "Kurulacaklar",
   "hint.run-scope": "girginosvm bu işlemle güncellenmez.",
   "field.run-exclude": "Hariç tutulacaklar",
-  "hint.run-exclude": "Paket adları ya da kernel* gibi kalıplar. Bu paketler sonraki bir çalışmayı bekler.",
+  "hint.run-exclude": "Paket adları ya da kernel* (AlmaLinux), linux-image* (Debian) gibi kalıplar. Bu paketler sonraki bir çalışmayı bekler.",
   "field.run-at": "Başlangıç",
   "hint.run-at": "Sizin saat diliminizde. Boşsa hemen başlar.",
   "field.stop_unmovable": "Taşınamayan sanal makineleri kapat",

@@ -238,7 +238,7 @@ export default {
   "selftest.step.restore": "Geri yükleme",
   "selftest.step.uefi": "UEFI ve TPM",
   "selftest.step.delete": "Silme",
-  "selftest.step.selinux": "SELinux",
+  "selftest.step.selinux": "SELinux ya da AppArmor",
   "update.hosts": "Sunucular",
   "update.releases": "Sürümler",
   "update.installed": "Kurulu",

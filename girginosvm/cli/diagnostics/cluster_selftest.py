@@ -18,7 +18,12 @@ _PATH: Final = "/v1/selftest/cluster"
 _POLL_S: Final = 1.0
 _MAX_OUTAGE_S: Final = 120.0
 _STATES: Final = {"failed": "FAILED", "left-out": "left out", "postponed": "left out for now"}
-_STEPS: Final = {"mtu": "delay and MTU", "uefi": "UEFI and TPM", "selinux": "SELinux", "resize": "larger disk"}
+_STEPS: Final = {
+    "mtu": "delay and MTU",
+    "uefi": "UEFI and TPM",
+    "selinux": "SELinux or AppArmor",
+    "resize": "larger disk",
+}
 _EXIT_CODES: Final = {"passed": 0, "failed": 1, "incomplete": EXIT_CODES["Busy"]}
 _RESULTS: Final = {
     "running": "The acceptance test is running",

@@ -39,6 +39,7 @@ class Names(NamedTuple):
     drbd: str
     drbd_source: str  # follows the command, if the packages are not those of the distribution
     drbd_9_upgrade: str
+    drbd_signing_key: str  # for Secure Boot, of a module that does not come with the kernel
 
     def install(self, packages: str) -> str:
         """Return the command that installs these packages."""
@@ -67,6 +68,7 @@ NAMES: Final[dict[Platform, Names]] = {
         drbd="drbd9x-utils kmod-drbd9x",
         drbd_source=" (from ELRepo)",
         drbd_9_upgrade="dnf upgrade kmod-drbd9x",
+        drbd_signing_key="/etc/pki/elrepo/SECURE-BOOT-KEY-elrepo.org.der",
     ),
     "debian": Names(
         title="Debian",
@@ -74,7 +76,7 @@ NAMES: Final[dict[Platform, Names]] = {
         libvirt_daemon="libvirtd",
         libvirt_sockets="libvirtd.socket virtlogd.socket",
         secret_services="libvirtd",
-        time_service="systemd-timesyncd",
+        time_service="chrony",
         libvirt_guests_settings="/etc/default/libvirt-guests",
         drbd_module="drbd",
         qemu="qemu-system-x86",
@@ -89,6 +91,7 @@ NAMES: Final[dict[Platform, Names]] = {
         drbd="drbd-utils linux-image-amd64",  # the kernels for clouds have no DRBD
         drbd_source="",
         drbd_9_upgrade="apt install drbd-dkms",  # from LINBIT
+        drbd_signing_key="/var/lib/dkms/mok.pub",
     ),
 }
 # The beginnings of ``PRETTY_NAME`` in os-release(5).

@@ -20,6 +20,7 @@ from girginosvm.state.reader import Reader
 _INTERVAL_MS: Final = 60_000
 # Numbers in a text, such as free bytes or days, change all the time. They alone are reported at most this often.
 _REFRESH_MS: Final = 3_600_000
+_PLATFORM_LEVEL: Final = 5  # below it, other nodes may not know the advice for Debian
 
 
 class FindingsReporter:
@@ -45,7 +46,8 @@ class FindingsReporter:
         stored = await context.read(self._load)
         if stored is None or not await context.has_leader():
             return None
-        found = to_findings(await self._run_checks())
+        checks = await self._run_checks()
+        found = to_findings(checks, level=await context.read(lambda reader: reader.level))
         known = {(row.name, row.code): row.message for row in stored}
         present = {(finding.name, finding.code): finding.message for finding in found}
         if known.keys() != present.keys() or (known != present and now_ms >= self._reported_ms + _REFRESH_MS):
@@ -60,16 +62,17 @@ class FindingsReporter:
         return reader.load(StoredFinding, "SELECT * FROM doctor_finding WHERE node = ?", (self._context.node,))
 
 
-def to_findings(checks: Iterable[Check]) -> tuple[DoctorFinding, ...]:
+def to_findings(checks: Iterable[Check], *, level: int = _PLATFORM_LEVEL) -> tuple[DoctorFinding, ...]:
     """Return the results that can raise an alert: the first one of each kind."""
     findings: dict[tuple[str, str], DoctorFinding] = {}
     for check in checks:
         if check.name not in COVERED_CHECKS and (check.state == "fail" or check.code in EXPIRING):
+            advice = check.advice if level >= _PLATFORM_LEVEL else check.advice.removesuffix(".debian")
             finding = DoctorFinding(
                 name=check.name,
                 code=check.code,
                 message=shorten(Message(f"check.{check.code}", check.values), MAX_VALUE_LENGTH),
-                advice=shorten(Message(f"advice.{check.advice}", check.values), MAX_VALUE_LENGTH),
+                advice=shorten(Message(f"advice.{advice}", check.values), MAX_VALUE_LENGTH),
             )
             findings.setdefault((check.name, check.code), finding)
     return tuple(findings.values())[:MAX_FINDINGS]

@@ -87,12 +87,15 @@ def _explain_refusal(message: str) -> str:
     """Return why the kernel did not take a module, and what to do, from the message of modprobe(8)."""
     if "not permitted" in message:  # systemd does not allow it to our service
         return f"the DRBD module is not loaded. Run: modprobe {host_names().drbd_module}; systemctl restart girginosvm"
-    if host_platform() == "debian":  # its module is a part of the kernel's package, and is signed with it
-        return f"the kernel does not load its DRBD module, as after an update. Restart the host. ({message})"
     if "Key was rejected" in message or "Required key" in message:
         return (
             "Secure Boot refuses the DRBD module, because its signing key is not enrolled. Run: mokutil --import "
-            f"/etc/pki/elrepo/SECURE-BOOT-KEY-elrepo.org.der, and confirm it at the next boot. ({message})"
+            f"{host_names().drbd_signing_key}, and confirm it at the next boot. ({message})"
+        )
+    if host_platform() == "debian":  # its module is a part of the kernel's package
+        return (
+            "the kernel does not load its DRBD module. If the kernel was updated, restart the host; otherwise look "
+            f"for the cause in dmesg and /etc/modprobe.d. ({message})"
         )
     return (
         "the DRBD modules do not fit each other or the running kernel, as after an update. Stop the replicated VMs of "

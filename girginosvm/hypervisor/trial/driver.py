@@ -17,6 +17,7 @@ from girginosvm.hypervisor.trial.interface import APPARMOR, Denials, FrameProbe,
 from girginosvm.hypervisor.vm_drivers import Consoles
 
 _LETTERS: Final = {"read": "r", "screen": "r", "write": "w", "flush": "s"}
+_SELINUX_SEARCH: Final = "journalctl -b --grep 'avc: +denied'"
 
 
 class HostTrials:
@@ -64,7 +65,10 @@ class HostTrials:
     async def denials(self, since_s: float) -> Denials:
         """See ``Trials``."""
         if confinement.is_enabled():
-            denied = await apparmor_denials.read_since(since_s)
+            try:
+                denied = await apparmor_denials.read_since(since_s)
+            except HostError as error:
+                raise HostError(error.code, error.cause, hint=apparmor_denials.SEARCH_COMMAND) from error
             return Denials(APPARMOR, tuple(f"{APPARMOR}: {denial.text}" for denial in denied if denial.concerns_vms))
         if (mode := selinux.mode()) == "disabled":
             return Denials(mode)
@@ -72,9 +76,9 @@ class HostTrials:
         try:
             found = await asyncio.to_thread(selinux_denials.read_since, log, since_s)
         except OSError as error:
-            raise HostError("program-failed", f"cannot read {log}: {error.strerror}") from error
+            raise HostError("program-failed", f"cannot read {log}: {error.strerror}", hint=_SELINUX_SEARCH) from error
         if not found.records:  # libvirt records the start of each VM
-            raise HostError("program-failed", f"{log} has no new record; does auditd run?")
+            raise HostError("program-failed", f"{log} has no new record; does auditd run?", hint=_SELINUX_SEARCH)
         return Denials(mode, tuple(denial.text for denial in found.denials if denial.concerns_vms))
 
 

@@ -86,11 +86,13 @@ class NodePart:
         try:
             found = await self._context.host.trials.denials(self.runner.started_s)
         except HostError as error:
-            raise StepError("left-out", error.cause, "journalctl -b --grep 'avc: +denied'") from error
+            raise StepError("left-out", error.cause, error.hint) from error
         if found.mode == APPARMOR and found.texts:
-            return phrase("this host uses AppArmor instead; its denials matter only if another step has failed")
+            return phrase(
+                "this host uses AppArmor instead of SELinux; its denials matter only if another step has failed"
+            )
         if found.mode == APPARMOR:
-            return phrase("this host uses AppArmor instead, which has denied nothing")
+            return phrase("this host uses AppArmor instead of SELinux, and AppArmor has denied nothing")
         if found.texts:
             return phrase("SELinux is {mode}; its denials matter only if another step has failed", mode=found.mode)
         return phrase("SELinux is {mode}, and has denied nothing", mode=found.mode)

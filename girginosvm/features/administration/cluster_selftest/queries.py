@@ -39,7 +39,7 @@ class SelftestHost(msgspec.Struct, frozen=True, kw_only=True):
 class ClusterSelftestStep(msgspec.Struct, frozen=True, kw_only=True):
     """What ``node`` has tried with the pool, network or destination ``subject``, and with the node ``peer``. A step is
     `left-out` if it does not apply, and `postponed` if it could not be tried this time. ``says`` has the result or its
-    cause, ``next`` what to do, and ``denials`` what SELinux has denied on the node meanwhile."""
+    cause, ``next`` what to do, and ``denials`` what SELinux or AppArmor has denied on the node meanwhile."""
 
     node: str
     step: StepKind

@@ -35,6 +35,7 @@ Exclusion = Annotated[
         "girginosvm node upgrade --all --dry-run",
         "girginosvm node upgrade h2 h3 --security",
         "girginosvm node upgrade --all --exclude 'kernel*' --exclude qemu-kvm-core",
+        "girginosvm node upgrade --all --exclude 'linux-image*' --exclude 'qemu-system*'",
         "girginosvm node upgrade --all --at 02:00",
     ),
 )

@@ -35,4 +35,4 @@ class SelftestReport(msgspec.Struct, frozen=True):
 class RunSelftest(AgentRequest, frozen=True, kw_only=True):
     """Starts a VM with an anti-spoofing filter, takes a snapshot, reverts to it, and deletes the VM. It also tries a
     worker, the scan of the disks and the update service. This takes a few seconds, needs no quorum, and changes nothing
-    in the cluster. `selftest --host` also shows SELinux denials."""
+    in the cluster. `selftest --host` also shows the denials of SELinux or AppArmor."""

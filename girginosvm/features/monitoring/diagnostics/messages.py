@@ -327,7 +327,8 @@ ADVICE: Final = {
     "clock.log": "timedatectl",
     "libvirt": "systemctl enable --now virtqemud.socket virtlogd.socket; on Debian: systemctl enable --now libvirtd",
     "libvirt.qemu": "dnf install qemu-kvm",
-    "clock.debian": f"timedatectl on both nodes; on the wrong one: systemctl restart {_DEBIAN.time_service}",
+    "clock.debian": f"timedatectl on both nodes; on the wrong one: systemctl restart {_DEBIAN.time_service}, "
+    "or systemd-timesyncd",
     "libvirt.debian": f"systemctl enable --now {_DEBIAN.libvirt_sockets}",
     "libvirt.qemu.debian": _DEBIAN.install(_DEBIAN.qemu),
     "shutdown.other.debian": f"set ON_SHUTDOWN=shutdown and ON_BOOT=ignore in {_DEBIAN.libvirt_guests_settings}",
@@ -412,7 +413,7 @@ ADVICE: Final = {
     "images.unknown": "girginosvm vm list --foreign shows VMs that may need them; delete the files if none does",
     "images": "girginosvm image list; to download it again: girginosvm image delete NAME; girginosvm image pull NAME",
     "ports": "ss -ltnp 'sport = :{port}'",
-    "ports.open": "accept them in that firewall; with ufw: {command}",
+    "ports.open": "accept them in that firewall, without a condition such as `ct state new`; with ufw: {command}",
     "ports.forward": "accept packets from and to the bridges of these networks; with ufw: ufw default allow routed",
     "ports.flushed": "in /etc/nftables.conf, replace `flush ruleset` with `destroy table inet filter`, or with such a "
     "line for each of your tables; afterwards only reload that service",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -120,3 +121,23 @@ async def test_version_is_read_from_the_module_file(
 ) -> None:
     answer({"version drbd": output} if output else {})
     assert await kernel_module.installed_version() == major
+
+
+@pytest.mark.parametrize(
+    ("message", "advice"),
+    [
+        ("Key was rejected by service", "mokutil --import /var/lib/dkms/mok.pub"),
+        ("Required key not available", "mokutil --import /var/lib/dkms/mok.pub"),
+        ("Invalid argument", "If the kernel was updated, restart the host; otherwise"),
+    ],
+)
+async def test_debian_is_told_to_restart_only_where_that_may_help(
+    monkeypatch: pytest.MonkeyPatch, os_release: Path, message: str, advice: str
+) -> None:
+    os_release.write_text("ID=debian\n")
+    refusal = ProcessResult(1, "", f"modprobe: ERROR: could not insert 'drbd': {message}", 1)
+    monkeypatch.setattr(kernel_module, "run", AsyncMock(return_value=refusal))
+    monkeypatch.setattr(kernel_module, "find_problem", AsyncMock(return_value=""))
+    monkeypatch.setattr(kernel_module, "loaded_version", lambda: 0)
+    with pytest.raises(HostError, match=advice):
+        await kernel_module.load()

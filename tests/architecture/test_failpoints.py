@@ -44,6 +44,8 @@ DRIVER_FILES = (
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",
     "daemon/fake_power.py",
+    "hypervisor/apparmor/denials.py",  # only reads
+    "hypervisor/apparmor/guests.py",  # only reads
     "hypervisor/system_log.py",  # only reads
     "hypervisor/systemd_units.py",  # only reads
     # These run only in jobs of workers. The log records the end of a job, and one without that is repeated.
@@ -304,6 +306,11 @@ REASONS = {
     "process.stdout.readline": "process.py: a program that only reports events",
     "process.wait": "process.py: a program that only reports events",
     "fast_failover_facts": "reads the database and probes other nodes, and changes nothing",
+    "apparmor_facts": "reads the profiles of guests and the journal, and changes nothing",
+    "guests.observe": "asks libvirt for the profiles of guests, and changes nothing",
+    "denials.read_since": "reads the journal, and changes nothing",
+    "host_firewall_facts": "reads the database and the rules of other firewalls, and changes nothing",
+    "foreign_rules.read_tables": "lists the rules of other firewalls, and changes nothing",
     "shutdown_facts": ASKS_SYSTEMD,
     "guest_storage_facts": "reads the directories of pools and sysfs, and changes nothing",
     "systemd_units.is_active": ASKS_SYSTEMD,

@@ -11,6 +11,7 @@ from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.core.settings import Settings
 from girginosvm.features.access.center.commands import PromoteCenter
 from girginosvm.features.replication.replica.service import PORTS as REPLICATION_PORTS
+from girginosvm.hypervisor.encryption.interface import PORTS as TUNNEL_PORTS
 from girginosvm.hypervisor.migration.channel import PORTS as MIGRATION_PORTS
 
 ROOT = Path(__file__).parents[2]
@@ -18,6 +19,8 @@ DEFAULTS = Settings()
 CENTER_PORT = int(PromoteCenter(public_url="https://center.example.net").bind.rpartition(":")[2])
 TCP_PORTS = {DEFAULTS.acme_port, DEFAULTS.raft_port, DEFAULTS.port, CENTER_PORT, DEFAULTS.portal_port}
 PORTS = {"tcp": {*TCP_PORTS, *REPLICATION_PORTS, *MIGRATION_PORTS, PROBE_PORT}, "udp": {DEFAULTS.raft_port, VXLAN_PORT}}
+# In firewalld, the node itself opens the ports for encryption.
+ALL_PORTS = PORTS | {"udp": {*PORTS["udp"], *TUNNEL_PORTS.values()}}
 
 
 def numbers(*texts: str) -> set[int]:
@@ -39,13 +42,16 @@ def test_firewalld_service_opens_all_ports() -> None:
 
 
 def test_installer_names_all_ports() -> None:
-    ((tcp, udp),) = re.findall(r'"TCP ports (.*) and UDP ports (.*)"', (ROOT / "packaging/install.sh").read_text())
+    script = (ROOT / "packaging/install.sh").read_text()
+    ((tcp, udp),) = re.findall(r'"TCP ports (.*) and UDP ports (.*)"', script)
     assert {"tcp": numbers(tcp), "udp": numbers(udp)} == PORTS
+    (tunnels,) = re.findall(r"for encryption UDP ports ([\d, ]+)", script)
+    assert numbers(udp, tunnels) == ALL_PORTS["udp"]
 
 
 def test_installation_page_lists_all_ports() -> None:
     rows = port_table("start/install.md")
-    assert {name: numbers(*(ports for ports, kinds in rows if name.upper() in kinds)) for name in PORTS} == PORTS
+    assert {name: numbers(*(ports for ports, kinds in rows if name.upper() in kinds)) for name in PORTS} == ALL_PORTS
 
 
 def test_architecture_page_lists_all_ports() -> None:

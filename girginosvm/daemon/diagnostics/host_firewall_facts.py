@@ -18,11 +18,11 @@ from girginosvm.features.network.encryption.desired_tunnels import load_desired
 from girginosvm.features.network.firewall.tracking import load_tracking
 from girginosvm.features.replication.replica.service import PORTS as REPLICATION_PORTS
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.hypervisor import systemd_units
 from girginosvm.hypervisor.conntrack.node_ports import untracked_ports
 from girginosvm.hypervisor.encryption.interface import PORTS as TUNNEL_PORTS
 from girginosvm.hypervisor.host_network import foreign_rules
 from girginosvm.hypervisor.migration.channel import PORTS as MIGRATION_PORTS
-from girginosvm.hypervisor.process import run
 from girginosvm.state.reader import Reader
 
 _NFTABLES_FILE: Final = Path("/etc/nftables.conf")
@@ -87,6 +87,6 @@ async def _is_flushed() -> bool:
     try:
         text = _NFTABLES_FILE.read_text(encoding="utf-8", errors="replace")
         flushes = re.search(r"^\s*flush\s+ruleset\b", text, re.MULTILINE)
-        return bool(flushes) and not (await run("systemctl", "--quiet", "is-active", "nftables.service")).code
+        return bool(flushes) and await systemd_units.is_active("nftables.service")
     except (OSError, HostError):
         return False

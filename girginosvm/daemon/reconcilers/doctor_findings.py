@@ -12,6 +12,7 @@ from girginosvm.features.monitoring.alert.lifecycle import MAX_VALUE_LENGTH
 from girginosvm.features.monitoring.alert.records import StoredFinding
 from girginosvm.features.monitoring.alert.reports import MAX_FINDINGS, DoctorFinding, ReportFindings
 from girginosvm.features.monitoring.alert.rules.findings import COVERED_CHECKS, EXPIRING
+from girginosvm.features.monitoring.diagnostics.legacy import known_advice
 from girginosvm.features.monitoring.diagnostics.responses import Check
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -20,7 +21,6 @@ from girginosvm.state.reader import Reader
 _INTERVAL_MS: Final = 60_000
 # Numbers in a text, such as free bytes or days, change all the time. They alone are reported at most this often.
 _REFRESH_MS: Final = 3_600_000
-_PLATFORM_LEVEL: Final = 5  # below it, other nodes may not know the advice for Debian
 
 
 class FindingsReporter:
@@ -62,17 +62,16 @@ class FindingsReporter:
         return reader.load(StoredFinding, "SELECT * FROM doctor_finding WHERE node = ?", (self._context.node,))
 
 
-def to_findings(checks: Iterable[Check], *, level: int = _PLATFORM_LEVEL) -> tuple[DoctorFinding, ...]:
+def to_findings(checks: Iterable[Check], *, level: int) -> tuple[DoctorFinding, ...]:
     """Return the results that can raise an alert: the first one of each kind."""
     findings: dict[tuple[str, str], DoctorFinding] = {}
     for check in checks:
         if check.name not in COVERED_CHECKS and (check.state == "fail" or check.code in EXPIRING):
-            advice = check.advice if level >= _PLATFORM_LEVEL else check.advice.removesuffix(".debian")
             finding = DoctorFinding(
                 name=check.name,
                 code=check.code,
                 message=shorten(Message(f"check.{check.code}", check.values), MAX_VALUE_LENGTH),
-                advice=shorten(Message(f"advice.{advice}", check.values), MAX_VALUE_LENGTH),
+                advice=shorten(Message(f"advice.{known_advice(check.advice, level)}", check.values), MAX_VALUE_LENGTH),
             )
             findings.setdefault((check.name, check.code), finding)
     return tuple(findings.values())[:MAX_FINDINGS]

@@ -68,7 +68,7 @@ class HostTrials:
             try:
                 denied = await apparmor_denials.read_since(since_s)
             except HostError as error:
-                raise HostError(error.code, error.cause, hint=apparmor_denials.SEARCH_COMMAND) from error
+                raise HostError("program-failed", error.cause, hint=apparmor_denials.SEARCH_COMMAND) from error
             return Denials(APPARMOR, tuple(f"{APPARMOR}: {denial.text}" for denial in denied if denial.concerns_vms))
         if (mode := selinux.mode()) == "disabled":
             return Denials(mode)

@@ -178,9 +178,7 @@ async def _find_missing(apt: Apt, wanted: Sequence[Package]) -> list[str]:
     upgrades = {apt_name(package): package for package in wanted if package.installed}
     offers = await apt.offers(upgrades)
     return [
-        each.full_name
-        for name, each in upgrades.items()
-        if name not in offers or each.version not in offers[name].versions
+        each.full_name for name, each in upgrades.items() if name not in offers or not offers[name].has(each.version)
     ]
 
 

@@ -29,6 +29,10 @@ class Offer(NamedTuple):
     candidate: str
     versions: dict[str, bool]
 
+    def has(self, version: str) -> bool:
+        """Return whether a repository has this version."""
+        return version in self.versions
+
     def corrects(self, installed: str, version: str) -> bool:
         """Return whether a security suite has this version, or one between the installed one and this one."""
         secure = (debian_key(each) for each, is_security in self.versions.items() if is_security)

@@ -1,9 +1,6 @@
-"""Which ports `doctor` wants open in a firewall of the host, and that the installer and the manual name the same."""
+"""Which ports `doctor` wants open in a firewall of the host."""
 
 from __future__ import annotations
-
-import re
-from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -14,12 +11,12 @@ from girginosvm.features.monitoring.diagnostics.facts import Port
 from girginosvm.features.network.encryption.commands import EnableEncryption
 from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress
 from girginosvm.hypervisor.host_network import foreign_rules
+from tests.architecture.test_ports import ALL_PORTS, numbers
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.member_records import FIRST, SECOND
 from tests.support.replica_records import create_members
 
-ROOT = Path(__file__).parents[4]
 LISTENING = [Port(number, "", True) for number in (1995, 1996, 1997, 1998)]
 WITNESS = "44444444-4444-7444-8444-444444444444"
 
@@ -74,26 +71,9 @@ async def test_witness_tracks_all_ports_and_has_no_tunnel(engine, dropped):
     assert {text for text in await dropped("UNTRACKED", WITNESS) if "udp" in text} == {"1995/udp"}
 
 
-def numbers(text, protocol):
-    ranges = re.findall(r"(\d+)(?:(?: to |-)(\d+))?", text)
-    return {(protocol.lower(), port) for first, last in ranges for port in range(int(first), int(last or first) + 1)}
-
-
-async def test_manual_installer_and_firewalld_have_the_ports_of_doctor(engine, dropped):
+async def test_doctor_checks_the_ports_of_the_manual(engine, dropped):
     add_replication_network(engine)
     engine.run(EnableEncryption())
-    of_doctor = {port for text in await dropped("ESTABLISHED") for port in numbers(*text.split("/"))}
-    needed = of_doctor | {("tcp", 80)}  # a center listens there only during an order
-
-    rows = re.findall(r"^\| (\d[^|]*) \| ([A-Z, ]+) \|", (ROOT / "docs/start/install.md").read_text(), re.MULTILINE)
-    assert {port for text, names in rows for name in names.split(", ") for port in numbers(text, name)} == needed
-
-    function = (ROOT / "packaging/install.sh").read_text().partition("\nopen_firewall() {")[2].partition("return")[0]
-    lists = re.findall(r"(TCP|UDP) ports ((?:\d+(?:, | to | and )?)+)", function)
-    assert {port for name, text in lists for port in numbers(text, name)} == needed
-
-    service = re.findall(
-        r'protocol="(\w+)" port="(.*?)"', (ROOT / "packaging/rpm/girginosvm.firewalld.xml").read_text()
-    )
-    opened_by_node = {("udp", 7789), ("udp", 7790)}
-    assert {port for name, text in service for port in numbers(text, name)} == needed - opened_by_node
+    checked = [text.split("/") for text in await dropped("ESTABLISHED")]
+    checked.append(["80", "tcp"])  # a center listens there only during an order
+    assert {name: numbers(*(ports for ports, kind in checked if kind == name)) for name in ALL_PORTS} == ALL_PORTS

@@ -53,7 +53,7 @@ async def assert_all_end(watch):
 
 
 def report_checks(engine, node, *checks):
-    engine.run(ReportFindings(node=node, findings=to_findings(checks)), node=node)
+    engine.run(ReportFindings(node=node, findings=to_findings(checks, level=engine.reader.level)), node=node)
 
 
 def report_parts(engine, *parts):

@@ -21,7 +21,7 @@ META = "linux-image-amd64"
 IMAGES = tuple(f"linux-image-{kernel}" for kernel in KERNELS)
 INSTALLED = (
     *("girginosvm", "htop", "libc6", "libvirt-daemon", META, IMAGES[0], "openssh-server", "openssl"),
-    *("qemu-system-x86", "sudo", "systemd", "tzdata"),
+    *("qemu-system-x86", "sudo", "systemd", "tzdata", "ucf"),
 )
 # The tests that run on both platforms use the names of AlmaLinux.
 _NAMES = {"glibc": "libc6", "kernel-core": META, "qemu-kvm-core": "qemu-system-x86", "hwloc-libs": "libhwloc15"}
@@ -63,7 +63,7 @@ _FILES = {
 _MODULE = 'const char info[] __attribute__((section(".modinfo"))) = "vermagic={} SMP";\n'
 # It runs in the root directory of a new host, which has the files of the target system.
 PREPARE = """
-rm -r var/lib/dpkg boot/* usr/sbin/policy-rc.d
+rm -r var/lib/dpkg var/lib/apt/{extended_states,lists/*} boot/* usr/sbin/policy-rc.d
 cp -a ../system/. .
 chroot . sh -ec 'update-grub; ucf /usr/share/lab/openssh-server /etc/lab/sshd_config'
 """
@@ -166,6 +166,8 @@ def _contents(work: Path, each: Package) -> dict[str, str | bytes]:
         files |= {SETTINGS["openssl"][1:]: f"{each.version}\n", "DEBIAN/conffiles": SETTINGS["openssl"] + "\n"}
     elif each.name == "openssh-server":
         files["DEBIAN/templates"] = "Template: lab/question\nType: boolean\nDescription: Continue?\n"
+    elif each.name == "ucf":  # the program looks for its questions in dpkg's database
+        files["DEBIAN/templates"] = Path("/var/lib/dpkg/info/ucf.templates").read_bytes()
     name = "kernel-core" if each.name in IMAGES else each.name
     files["DEBIAN/preinst"] = _SCRIPT.format(work="", step="pre", name=name)
     files["DEBIAN/postinst"] = _SCRIPT.format(work=after, step="posttrans", name=name)

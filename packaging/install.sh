@@ -231,7 +231,7 @@ use_deb() {
         holder=$(lock_holder) obstacle=$(package_obstacle)
         [ -z "$holder" ] || { echo "its database is $LOCKED $holder"; return 1; }
         [ -z "$obstacle" ] || { echo "$obstacle"; return 1; }
-        output=$("${APT[@]}" -qq "${NO_SOURCES[@]}" --simulate install "$(package_of "$1")" 2>&1) ||
+        output=$("${APT[@]}" "${NO_SOURCES[@]}" --simulate install "$(package_of "$1")" 2>&1) ||
             { unmet_requirements "$output"; return 1; }
     }
 
@@ -244,7 +244,8 @@ use_deb() {
 
 dpkg_field() { dpkg-query --show --showformat "\${$2}\n" "$1" 2>/dev/null || :; }
 is_present() { [[ $(dpkg_field "$1" db:Status-Status) =~ ^(installed|unpacked|half-|triggers-) ]]; }
-unmet_requirements() { grep -E '(Depends|Conflicts|Breaks): |^E: ' <<<"$1" || echo "$1"; } # in the output of apt
+# Prints the lines of this output of apt that say why it has failed.
+unmet_requirements() { grep -E '(Depends|Conflicts|Breaks): ' <<<"$1" || grep '^E: ' <<<"$1" || echo "$1"; }
 unfinished_packages() {
     dpkg-query --show --showformat '${db:Status-Status} ${db:Status-Eflag} ${binary:Package}\n' |
         awk '$1 ~ /^(unpacked|half-)/ || $2 != "ok" { print $3 }'

@@ -317,10 +317,13 @@ def test_nothing_is_installed_that_could_not_start(host: UpdateHost, publisher: 
         assert "qemu-kvm is needed" in refusal("install", NEW, bundle_path(NEW))
         host.install(publisher.requirements[0])
     else:
-        host.run("cp", "/var/lib/dpkg/status", "/root/status")
-        host.run("sed", "-i", "/^Package: qemu-utils$/,/^$/d", "/var/lib/dpkg/status")
-        assert "Depends: qemu-utils" in refusal("install", NEW, bundle_path(NEW))
-        host.run("cp", "/root/status", "/var/lib/dpkg/status")
+        package = publisher.packages["deb"][NEW]
+        installable.run("dpkg-deb", "--raw-extract", package, tmp_path / "root")
+        installable.run("sed", "-i", "s/^Depends: /&further-package, /", tmp_path / "root/DEBIAN/control")
+        installable.run("dpkg-deb", "-z1", "--build", tmp_path / "root", tmp_path / package.name)
+        demanding = installable.build_bundle(tmp_path, tmp_path / package.name, publisher.key)
+        (host.files / "root/demanding").write_bytes(demanding.read_bytes())
+        assert "Depends: further-package" in refusal("install", NEW, "/root/demanding")
         host.run("apt-mark", "hold", "girginosvm")
         assert "apt-mark unhold girginosvm" in refusal("install", NEW, bundle_path(NEW))
         host.run("apt-mark", "unhold", "girginosvm")

@@ -633,6 +633,7 @@ set_setting() {
 write_settings() {
     [ -e $SETTINGS ] || install -D -m 600 /dev/null $SETTINGS
     [ -z "$node_name" ] || set_setting node_name "\"$node_name\""
+    [ "$mode" != witness ] || address=$(node_address) # a witness does not examine its host, so it would find none
     [ -z "$address" ] || set_setting address "\"$address\""
     [ "$mode" != witness ] || set_setting witness true
 }

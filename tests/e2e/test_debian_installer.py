@@ -221,6 +221,7 @@ def test_obstacles_are_named_and_repositories_are_used(host: Debian, releases: R
     host.run("nft", f"table inet other {{ {chains}; }}")
     code, output = host.run_installer("--mode=witness")
     assert code == 0, output
+    assert host.read("membership", "status")["members"][0]["api"] == "192.0.2.1:1996"
     assert "the firewall nftables (table inet other) drops packets to this host; it has to let in TCP ports" in output
     assert host.packages() & {REQUIRED, RECOMMENDED, NOT_OURS} == {REQUIRED, RECOMMENDED}
 

@@ -165,6 +165,8 @@ async def test_settings_of_apt_change_no_result_but_its_priorities_and_marks_sta
     assert names(waiting) == ["libc6", "libvirt-daemon", "openssl"]
     assert names((await run(real_apt, "download", *waiting)).packages) == ["openssl"]
     assert (await run(real_apt, "install", OPENSSL)).unused_settings == (f"{SETTINGS['openssl']}.dpkg-dist",)
+    real_apt.publish(package("qemu-system-x86"))
+    await run(real_apt, "install", package("qemu-system-x86"))
     assert real_apt.run("apt-mark", "showauto").stdout.split() == ["openssl", "sudo"]
     add_settings(real_apt, 'DPkg::Options { "--no-act"; };')
     real_apt.publish(package("htop", 0), package("sudo"))
@@ -191,12 +193,27 @@ async def test_failed_script_is_damage_also_in_an_installation_by_hand(real_apt)
 
 
 @pytest.mark.host
+@pytest.mark.parametrize("name", ["openssl", "kernel-core"])
+async def test_half_unpacked_package_is_repaired_after_its_version_has_left_the_repository(real_apt, name):
+    real_apt.publish(package(name))
+    await real_apt.begin_installation(package(name), hold_at=f"pre-{name}")
+    real_apt.reset()
+    real_apt.release()
+    real_apt.withdraw_all()
+    real_apt.publish(package(name, 2))
+    real_apt.repair((await real_apt.driver.observe()).damage)
+    await run(real_apt, "install", *(await run(real_apt, "check")).packages)
+    software = await real_apt.driver.observe()
+    assert (software.damage, software.check.waiting, software.default_kernel) == ("", (), KERNELS[0])
+
+
+@pytest.mark.host
 async def test_downloaded_packages_are_installed_without_their_server(real_apt):
     real_apt.publish(OPENSSL)
     server = ("python3", "-m", "http.server", "--bind", "127.0.0.1", "--directory", "/srv", "80")
     real_apt.run("systemd-run", "--unit=mirror", *server)
     real_apt.run("curl", "--retry", "20", "--retry-connrefused", "--retry-delay", "1", "http://127.0.0.1")
-    add_settings(real_apt, 'Acquire::Retries "0";')
+    add_settings(real_apt, 'Acquire::Retries "0"; Acquire::Connect::AddrConfig "false";')
     sources, place = real_apt.files / "etc/apt/sources.list", "http://user:s3cret@127.0.0.1/repository trixie main\n"
     sources.write_text(f"deb {place}")
     assert "is not signed" in (await run(real_apt, "download", OPENSSL, expected="failed")).reason
@@ -253,7 +270,7 @@ async def test_kernel_is_refused_where_grub_cannot_boot_it_once_and_can_be_insta
     )
     assert "a later file overrides" in await refusal()
     (real_apt.files / "boot-abstraction").write_text("diskfilter\nmdraid1x\n")
-    assert "cannot write to /boot on software RAID" in await refusal()
+    assert "cannot write to /boot on RAID" in await refusal()
     real_apt.run("apt-get", "-y", "install", META)
     software = (await run(real_apt, "install", OPENSSL)).software
     assert software.default_kernel == KERNELS[1]

@@ -106,7 +106,7 @@ class FakeAptHost(FakeHost):
                 system.conflicts[each.full_name] = deb_repository.CONFLICTS.get(each.name, "")
 
     def lose_repository(self) -> None:
-        self._set("failures", {"check": "The repository no longer has a Release file"})
+        self._set("failures", {"check": "E: Failed to fetch"})
 
 
 def open_host(request, tmp_path):
@@ -180,7 +180,7 @@ async def test_check_lists_the_newest_versions_and_keeps_them_when_the_repositor
     host.lose_repository()
     await run(host, "check", expected="failed")
     check = (await host.driver.observe()).check
-    reason = by_manager(host, dnf="Failed to download metadata", apt="no longer has a Release file")
+    reason = by_manager(host, dnf="Failed to download metadata", apt="E: Failed to fetch")
     assert (check.waiting, reason in check.error) == (waiting, True)
 
 

@@ -3085,7 +3085,7 @@ export default {
   "apt has failed: {reason}": "apt başarısız oldu: {reason}",
   "not installable now; apt install --simulate says why": "şu anda kurulamıyor; nedenini apt install --simulate gösterir",
   "held on this host; to let a run upgrade it, use apt-mark unhold": "bu sunucuda sabitlenmiş; yükseltilmesi için apt-mark unhold kullanın",
-  "the host keeps its changed configuration file; compare that with this new version": "sunucudaki değiştirilmiş yapılandırma dosyası korundu; onu bu yeni sürümle karşılaştırın",
+  "the package is installed, but your changed configuration file stays; compare it with this one": "paket kuruldu, ancak değiştirdiğiniz yapılandırma dosyası korundu; onu bu dosyayla karşılaştırın",
   "dnf has failed: {reason}": "dnf başarısız oldu: {reason}",
   "doctor has critical findings: {findings}": "doctor kritik sorunlar buldu: {findings}",
   "girginosvm update mirror set URL; or use a file: girginosvm update apply --file BUNDLE": "girginosvm update mirror set URL; ya da bir dosya kullanın: girginosvm update apply --file BUNDLE",

@@ -7,6 +7,7 @@ Only grub-probe is a stand-in, because a host in namespaces has no disk. All of 
 from __future__ import annotations
 
 import hashlib
+import os
 import shutil
 from collections.abc import Iterable
 from email.utils import formatdate
@@ -63,7 +64,7 @@ _FILES = {
 _MODULE = 'const char info[] __attribute__((section(".modinfo"))) = "vermagic={} SMP";\n'
 # It runs in the root directory of a new host, which has the files of the target system.
 PREPARE = """
-rm -r var/lib/dpkg var/lib/apt/{extended_states,lists/*} boot/* usr/sbin/policy-rc.d
+rm -r var/lib/dpkg var/lib/apt/{extended_states,lists/*} boot/* usr/sbin/policy-rc.d etc/apt/apt.conf.d/50machine
 cp -a ../system/. .
 chroot . sh -ec 'update-grub; ucf /usr/share/lab/openssh-server /etc/lab/sshd_config'
 """
@@ -122,6 +123,9 @@ def write_repository(root: Path, packages: Iterable[Package]) -> None:
             f"Codename: {suite}\nDate: {formatdate(usegmt=True)}\nArchitectures: amd64\nComponents: main\n"
             f"SHA256:\n {_sum(text.encode())} {len(text)} main/binary-amd64/Packages\n"
         )
+        # apt tells by the seconds of its time whether a file has changed, and tests are quicker than that.
+        for file in (index, folder / f"dists/{suite}/Release"):
+            os.utime(file, (0, int(_sum(text.encode())[:7], 16)))
 
 
 def build_deb(work: Path, each: Package, files: dict[str, str | bytes], folder: Path) -> None:
@@ -137,6 +141,7 @@ def _sum(data: bytes) -> str:
 
 def _control(each: Package) -> str:
     fields = {"Package": each.name, "Version": each.version, "Architecture": each.arch, "Maintainer": "lab"}
+    fields["Source"] = "lab"  # by default, apt upgrades all packages of one source together
     fields["Depends"] = ", ".join(f"{name} (>= {least})" for name, least in requirements(each).items())
     fields["Conflicts"] = CONFLICTS.get(each.name, "") if each.version != "1.0-1" else ""
     return "".join(f"{name}: {value}\n" for name, value in fields.items() if value) + "Description: lab\n"

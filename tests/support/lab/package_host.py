@@ -74,6 +74,11 @@ class PackageHost(SystemdHost):
         self._published += packages
         self.repository.write_repository(self._system, self._published)
 
+    def withdraw_all(self) -> None:
+        """Empty the host's repository."""
+        self._published = []
+        self.publish()
+
     def reset(self) -> None:
         """Cut the power, and boot."""
         self.power_off()

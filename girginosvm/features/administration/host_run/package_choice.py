@@ -32,7 +32,7 @@ from girginosvm.hypervisor.packages.versions import package_key, version_key
 _MAX_REASONS: Final = 20  # of dnf or apt, so that a turn has room for them
 _GIVEN_UP: Final = phrase("a run was cancelled after it had booted this kernel, so later runs do not boot it")
 _HELD: Final = phrase("held on this host; to let a run upgrade it, use apt-mark unhold")
-_UNUSED: Final = phrase("the host keeps its changed configuration file; compare that with this new version")
+_UNUSED: Final = phrase("the package is installed, but your changed configuration file stays; compare it with this one")
 
 
 class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):

@@ -29,7 +29,7 @@ if [ -e /usr/bin/girginosvm ]; then
 fi
 """
 # What grub-probe says of a place to which GRUB cannot write, and the usual name for it.
-_READ_ONLY: Final = {"lvm": "LVM", "diskfilter": "software RAID", "btrfs": "Btrfs", "zfs": "ZFS"}
+_READ_ONLY: Final = {"lvm": "LVM", "diskfilter": "RAID", "btrfs": "Btrfs", "zfs": "ZFS"}
 _FIRST_ENTRY: Final = "0"
 _TIMEOUT_S: Final = 150
 
@@ -44,13 +44,13 @@ async def require_usable() -> None:
     if not is_usable():
         raise HostError(
             "program-failed",
-            "this host cannot boot a new kernel once, because /boot/grub/grub.cfg has no menu from update-grub. "
+            "this host cannot try a new kernel, because /boot/grub/grub.cfg has no menu from update-grub. "
             "Run update-grub; without GRUB, add --exclude 'linux-image*' and install kernels by hand",
         )
     if place := await _read_only_place():
         raise HostError(
             "program-failed",
-            f"this host cannot boot a new kernel once, because GRUB cannot write to /boot on {place}. "
+            f"this host cannot try a new kernel, because GRUB cannot write to /boot on {place}. "
             "Add --exclude 'linux-image*', and install kernels by hand",
         )
 

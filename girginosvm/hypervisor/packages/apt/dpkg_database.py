@@ -18,16 +18,18 @@ from girginosvm.hypervisor.process import run_checked
 _DATABASE: Final = Path("/var/lib/dpkg")
 LOCKS: Final = (_DATABASE / "lock-frontend", _DATABASE / "lock")
 _UCF_FILES: Final = Path("/var/lib/ucf/hashfile")
-_FORMAT: Final = r"${Package}\t${Version}\t${Architecture}\t${db-fsys:Last-Modified}\t${Status}\n"
+_FORMAT: Final = r"${Package}\t${Version}\t${Architecture}\t${db-fsys:Last-Modified}\t${Status}\t${Config-Version}\n"
 _TIMEOUT_S: Final = 120
 
 
 class State(NamedTuple):
-    """The packages of the host. ``held`` and ``incomplete`` have names as ``apt_name`` gives them."""
+    """The packages of the host. All but ``installed`` are names as ``apt_name`` gives them."""
 
     installed: list[InstalledPackage]
     held: frozenset[str]
     incomplete: list[str]
+    half_unpacked: list[str]  # those of the incomplete ones that need their deb again, and have worked before
+    half_unpacked_new: list[str]  # the same, of a first installation
 
 
 def apt_name(package: Package | InstalledPackage) -> str:
@@ -39,7 +41,9 @@ async def read_state() -> State:
     """Return the present state, which takes no lock."""
     text = await run_checked("dpkg-query", "--show", f"--showformat={_FORMAT}", timeout_s=_TIMEOUT_S)
     installed, held, incomplete = [], set(), []
-    for name, version, arch, time, status in sorted(line.split("\t") for line in text.splitlines()):
+    half_unpacked: list[str] = []
+    half_unpacked_new: list[str] = []
+    for name, version, arch, time, status, configured in sorted(line.split("\t") for line in text.splitlines()):
         wish, flag, state = status.split()
         package = InstalledPackage(name, version, arch, int(time or 0))
         if wish == "hold":
@@ -48,7 +52,9 @@ async def read_state() -> State:
             installed.append(package)
             if (flag, state) != ("ok", "installed"):
                 incomplete.append(apt_name(package))
-    return State(installed, frozenset(held), incomplete)
+            if flag == "reinstreq":
+                (half_unpacked if configured else half_unpacked_new).append(apt_name(package))
+    return State(installed, frozenset(held), incomplete, half_unpacked, half_unpacked_new)
 
 
 def not_installed(packages: Iterable[Package], installed: Iterable[InstalledPackage]) -> list[Package]:

@@ -78,7 +78,7 @@ class AptManager:
             self._forget()
             return ""
         record = read_record(self._record, _Unfinished) or _Unfinished()
-        commands = repair_commands(dpkg_database.not_installed(record.packages, state.installed))
+        commands = repair_commands(dpkg_database.not_installed(record.packages, state.installed), state)
         running_services.protect()
         # A new file each time, since a shell may be reading the last one.
         script = "".join(f"{line}\n" for line in ("set -ex", *commands))

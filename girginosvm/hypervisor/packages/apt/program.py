@@ -13,6 +13,7 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.package_types import Package
 from girginosvm.hypervisor.packages.apt import dpkg_database, output, running_services
+from girginosvm.hypervisor.packages.apt.dpkg_database import State
 from girginosvm.hypervisor.packages.apt.output import Offer, Transaction
 from girginosvm.hypervisor.packages.manager import CHECK_S, DOWNLOAD_S, INSTALL_S, OnOutput, lock_holder
 from girginosvm.hypervisor.process import ProcessResult, run, run_checked
@@ -38,6 +39,7 @@ _SETTINGS: Final = (
     "APT::Get::Assume-Yes=true",
     "APT::Get::Download=true",
     "APT::Get::Upgrade=true",
+    "APT::Get::Upgrade-By-Source-Package=false",
     "APT::Cmd::Pattern-Only=true",
     "APT::Color=false",
     "APT::Ignore-Hold=false",
@@ -48,20 +50,30 @@ _SETTINGS: Final = (
     "quiet=1",
 )
 _OPTIONS: Final = tuple(f"--option={setting}" for setting in _SETTINGS)
-_UPGRADE: Final = ("install", "--only-upgrade")  # a package keeps its mark as installed automatically
+_UPGRADE: Final = ("install", "--only-upgrade", "--mark-auto")  # each package keeps its mark, automatic or manual
 _LOCKS: Final = (*dpkg_database.LOCKS, Path("/var/lib/apt/lists/lock"), Path("/var/cache/apt/archives/lock"))
 _LOCK_WAIT_S: Final = 300
 _MAX_BYTES: Final = 16 << 20
 
 
-def repair_commands(packages: Iterable[Package]) -> list[str]:
-    """Return the lines of a script that completes an interrupted installation of these packages."""
-    configure = ("dpkg", *_DPKG_OPTIONS, "--configure", "--pending")
-    install = ("apt-get", *_OPTIONS, *_UPGRADE, "--fix-broken", "--no-remove", *_exactly(packages))
+def repair_commands(packages: Sequence[Package], state: State) -> list[str]:
+    """Return the lines of a script that completes an interrupted upgrade to these versions.
+
+    Debian drops a version when it is replaced. Then the script only makes the packages consistent."""
+    lines = [shlex.join(("export", f"PATH={_PATH}", *(f"{name}={value}" for name, value in _ENVIRONMENT.items())))]
+    for name in state.half_unpacked_new:  # apt does not unpack such a package again, but installs it if it is missing
+        flag = shlex.join(("dpkg-query", "--show", "--showformat=${db:Status-Eflag}", name))
+        remove = shlex.join(("dpkg", "--remove", "--force-remove-reinstreq,depends", name))
+        lines.append(f'[ "$({flag})" != reinstreq ] || {remove}')
+    configure = shlex.join(("dpkg", *_DPKG_OPTIONS, "--configure", "--pending"))
+    install = ("run_apt", *_UPGRADE, "--fix-broken", "--no-remove", "--reinstall")
+    named = set(map(dpkg_database.apt_name, packages))
+    exact = shlex.join((*install, *_exactly(packages), *(name for name in state.half_unpacked if name not in named)))
     return [
-        shlex.join(("export", f"PATH={_PATH}", *(f"{name}={value}" for name, value in _ENVIRONMENT.items()))),
-        f"{shlex.join(configure)} || true # it fails for a package that apt has to unpack again",
-        shlex.join(install),
+        *lines,
+        f'run_apt() {{ apt-get {shlex.join(_OPTIONS)} "$@"; }}',
+        f"{configure} || true # it fails for a package that apt has to unpack again",
+        f"{exact} || {{ run_apt update; {shlex.join((*install, *state.half_unpacked))}; }}",
     ]
 
 

@@ -64,7 +64,8 @@ async def resolve(
             refused.append(Uninstallable(group[0], problem))
         else:
             groups += [group[len(group) // 2 :], group[: len(group) // 2]]
-    names = set(map(apt_name, transaction))
+    names, versions = set(map(apt_name, transaction)), {package.full_name for package in transaction}
+    refused = [each for each in refused if each.package.full_name not in versions]  # a later one has brought it along
     unneeded = [each for each in wanted if not each.installed and apt_name(each) not in names]
     return Resolution(upgrades, transaction, refused, unneeded)
 

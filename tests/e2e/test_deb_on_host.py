@@ -94,7 +94,7 @@ def test_guest_and_data_outlast_upgrade_downgrade_removal_and_purge(
         assert shell(host, "find /var/lib/girginosvm/{storage,images,pki,db/state.db} | sort") == (0, data[1])
         assert ((host.files / SETTINGS).read_text(), (host.files / RULES).exists()) == (settings, True)
     assert shell(host, "find /usr /etc/systemd -name '*girginosvm*' -o -lname '*girginosvm*'") == (0, "")
-    assert shell(host, "dpkg-query -W libvirt-daemon-system")[0] == 1
+    assert shell(host, "dpkg-query --status libvirt-daemon-system")[0] == 1
 
     host.apt("install", "/root/new.deb")
     host.run("systemctl", "enable", "--now", "girginosvm-raft", "girginosvm", timeout=120)

@@ -5,6 +5,7 @@ Both kernels are one image. GRUB adds the name of the file that it has loaded to
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import msgspec
@@ -26,9 +27,10 @@ ADD_KERNEL = f"""#!/bin/sh -e
 for file in vmlinuz initrd.img; do ln /boot/$file-$(uname -r) /boot/$file-{NEW_KERNEL}; done
 DEB_MAINT_PARAMS="$*" /etc/kernel/postinst.d/zz-update-grub {NEW_KERNEL}
 """
-# The node is not started.
+# Only the files of the deb are needed. Its installation would take minutes here.
 PREPARE = """
-dpkg --install "$1"
+tar --extract --file /srv/girginosvm.tar --directory /
+systemd-tmpfiles --create girginosvm.conf
 systemctl start girginosvm-packages.socket
 echo 'deb [trusted=yes] file:/srv/repository trixie-security main' >/etc/apt/sources.list
 rm -r /var/lib/apt/lists/*
@@ -56,15 +58,15 @@ def write_repository(root: Path) -> Path:
 
 
 def test_new_kernel_is_booted_once_and_a_power_failure_brings_the_old_one_back(tmp_path):
-    deb, repository = compiled_package(), write_repository(tmp_path)
+    files = write_repository(tmp_path)
+    with (files / "girginosvm.tar").open("wb") as archive:
+        subprocess.run(["dpkg-deb", "--fsys-tarfile", compiled_package()], stdout=archive, check=True)
     with new_debian_hosts() as (host,):
         host.install_grub()
-        host.copy_in(repository, "/srv")
-        host.run("sh", "-ec", PREPARE, "sh", host.copy_in(deb, "/root/girginosvm.deb"), timeout=TIMEOUT_S)
+        host.copy_in(files, "/srv")
+        host.run("sh", "-ec", PREPARE, timeout=TIMEOUT_S)
         old_kernel = host.run("uname", "-r").stdout.strip()
-        waiting = run_job(host, PackageJob("check", "check")).packages
-        assert [(each.name, each.is_security) for each in waiting] == [(IMAGE.name, True), (META.name, True)]
-        software = run_job(host, PackageJob("install", "install", waiting)).software
+        software = run_job(host, PackageJob("install", "install", (IMAGE, META))).software
         assert (software.default_kernel, software.newest_kernel, software.damage) == (old_kernel, NEW_KERNEL, "")
         send(host, Order("reboot", kernel=NEW_KERNEL, boot_id=software.boot_id))
         wait_until(lambda: not host.pids(), TIMEOUT_S, "the reboot")

@@ -20,8 +20,6 @@ from tests.support.lab.new_debian_host import TIMEOUT_S, NewDebianHost, new_debi
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
-BACKUPS = "/srv/backups"
-
 
 @pytest.fixture(scope="module")
 def host() -> Iterator[NewDebianHost]:
@@ -53,6 +51,18 @@ def assert_confined(host: NewDebianHost, name: str) -> None:
 
     pid = wait_until(find_qemu, TIMEOUT_S, f"the QEMU of {name}")
     assert host.run("cat", f"/proc/{pid}/attr/apparmor/current").stdout == f"libvirt-{uuid} (enforce)\n"
+
+
+def assert_no_denial(host: NewDebianHost, name: str) -> None:
+    """Afterwards, cause a denial in the profile of this VM, to show that the journal would have had one."""
+    assert host.denials() == []
+    profile = "libvirt-" + host.call("GET", f"/v1/vms/{name}")["id"]
+    assert "Permission denied" in host.run("aa-exec", "--profile", profile, "ls", "/srv", check=False).stderr
+
+    def is_logged() -> bool:
+        return any(f'profile="{profile}" name="/srv/"' in line for line in host.denials())
+
+    wait_until(is_logged, 60, "the denial")
 
 
 def test_installer_needs_no_route_out_and_changes_no_setting_of_libvirt_or_apparmor(host: NewDebianHost) -> None:
@@ -87,8 +97,8 @@ def test_confined_vm_is_backed_up_while_it_runs_and_its_restored_copy_has_its_da
     before = wait_for_counts(host, "web", more_than=5)[-1]
     assert_confined(host, "web")
 
-    host.run("mkdir", BACKUPS)
-    host.call("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": BACKUPS})
+    host.run("mkdir", "/srv/backups")
+    host.call("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": "/srv/backups"})
     backup = host.operate("POST", "/v1/vms/web/backups", {})["backup"]
     assert host.call("GET", f"/v1/vm-backups/{backup}")["consistency"] == "crash"
     after = wait_for_counts(host, "web", more_than=len(wait_for_counts(host, "web")))[-1]
@@ -110,11 +120,4 @@ def test_vm_runs_confined_again_after_a_power_failure(host: NewDebianHost) -> No
 
 
 def test_apparmor_has_denied_nothing_and_a_denial_would_be_seen(host: NewDebianHost) -> None:
-    assert host.denials() == []
-    profile = f"libvirt-{host.call('GET', '/v1/vms/copy')['id']}"
-    assert "Permission denied" in host.run("aa-exec", "--profile", profile, "ls", BACKUPS, check=False).stderr
-
-    def is_logged() -> bool:
-        return any(f'profile="{profile}" name="{BACKUPS}/"' in line for line in host.denials())
-
-    wait_until(is_logged, 60, "the denial")
+    assert_no_denial(host, "copy")

@@ -67,9 +67,11 @@ class NewDebianHost(BootedHost):
         file = self.copy_in(bundle, f"/root/{bundle.name}")
         return self.run("env", _SETTING, "bash", file, "--non-interactive", *options, timeout=2 * TIMEOUT_S)
 
-    def install_package(self, package: Path) -> None:
-        """Install or replace the deb, and start the node. This saves the minutes that the installer's checks take."""
-        self.run("dpkg", "--install", self.copy_in(package, f"/root/{package.name}"), timeout=TIMEOUT_S)
+    def install_package(self, package: Path, *others: Path) -> None:
+        """Install the deb and other packages, and start the node. This saves the minutes of the installer's checks."""
+        files = [self.copy_in(deb, f"/root/{deb.name}") for deb in (package, *others)]
+        apt = ("apt-get", "--yes", "--no-install-recommends", "-o", "Dir::Etc::SourceList=/dev/null")
+        self.run("env", "DEBIAN_FRONTEND=noninteractive", *apt, "install", *files, timeout=TIMEOUT_S)
         self.run("systemctl", "restart", "girginosvm-raft", "girginosvm", timeout=TIMEOUT_S)
 
     def install_grub(self) -> None:

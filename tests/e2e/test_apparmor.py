@@ -20,7 +20,17 @@ from tests.support.lab.new_debian_host import new_debian_hosts
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 # Functions of apparmor_scenario.py, in the order in which they run. Both hosts take part in the migration.
-OF_ONE_GUEST: Final = ("start", "consoles", "added_disk", "backup", "moved_disks", "snapshot", "hibernation", "clone")
+OF_ONE_GUEST: Final = (
+    "start",
+    "consoles",
+    "added_disk",
+    "backup",
+    "moved_disks",
+    "snapshot",
+    "hibernation",
+    "clone",
+    "huge_pages",
+)
 WITH_OWN_GUEST: Final = (
     "ceph",
     "nfs",
@@ -31,6 +41,7 @@ WITH_OWN_GUEST: Final = (
     "live_restore",
     "imported_guest",
     "tpm",
+    "added_hardware",
 )
 WITH_DENIALS: Final = ("cancelled_move", "separation", "failed_start")
 ON_FIRST: Final = ("migration", *OF_ONE_GUEST, *WITH_DENIALS)

@@ -31,6 +31,7 @@ from girginosvm.core.backup import restores
 from girginosvm.core.backup.exports import SCRATCH_SUFFIX, ExportSpec
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
+from girginosvm.core.headroom import headroom_for
 from girginosvm.core.host.host_types import (
     Acceleration,
     DiskCopySpec,
@@ -46,7 +47,7 @@ from girginosvm.core.host.probe_types import IsolatedNic
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
-from girginosvm.core.parsing.units import MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.settings import Settings
 from girginosvm.core.storage.shared import NfsSettings, SharedPoolSpec, nfs_pool_path
 from girginosvm.daemon.diagnostics.apparmor_facts import apparmor_facts
@@ -276,6 +277,29 @@ async def consoles(guests: Guests) -> None:
 
 async def added_disk(guests: Guests) -> None:
     await guests.write(await guests.with_two_disks(), "a")
+
+
+async def added_hardware(guests: Guests) -> None:
+    """A guest that has started without an interface gets one with vhost-net, and more memory and processors."""
+    vm = await guests.start(guests.spec(await guests.disk(), memory_bytes=GIB, headroom=headroom_for(1, GIB)))
+    vm = replace(vm, nics=(NicSpec("52:54:00:00:00:09", _BRIDGE, f"gvm{uuid.uuid4().hex[:8]}"),))
+    await guests.host.devices.update(vm)
+    await guests.host.devices.grow_guest(replace(vm, vcpu=2, memory_bytes=GIB + 128 * MIB))
+    pid = Path(f"/run/libvirt/qemu/{vm.domain_name}.pid").read_text().strip()
+    assert "/dev/vhost-net" in [os.path.realpath(link) for link in Path(f"/proc/{pid}/fd").iterdir()]
+    _, _, memory_kib, vcpu, _ = await guests.call(vm, lambda domain: domain.info())
+    assert (vcpu, memory_kib) == (2, (1024 + 128) * 1024), (vcpu, memory_kib)
+    await guests.end(vm)
+
+
+async def huge_pages(guests: Guests) -> None:
+    """The host is too small for a page of 1 GiB, so QEMU gets the same kind of memory with a page of 2 MiB."""
+    Path("/proc/sys/vm/nr_hugepages").write_text("1")
+    memory = {"qom-type": "memory-backend-memfd", "id": "huge", "size": 2 * MIB, "hugetlb": True, "prealloc": True}
+    vm = await guests.shared()
+    await guests.call(vm, partial(qemu_monitor.monitor, command="object-add", **memory))
+    assert Path("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages").read_text() == "0\n"
+    await guests.call(vm, partial(qemu_monitor.monitor, command="object-del", id="huge"))
 
 
 async def backup(guests: Guests) -> None:

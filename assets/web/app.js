@@ -31,6 +31,7 @@ const RETRY_MS = 2000;
 const root = document.getElementById("root");
 let page = null;
 let pageName = "";
+let pageKind = ""; // a page can stay only for an address that leads to the same kind of page
 let frame = null;
 
 function skipLink(main) {
@@ -117,10 +118,11 @@ function showPage() {
   const [name = "overview", ...rest] = currentPlace().path;
   const route = hasPage(location.hash) && findRoute(name, rest);
   if (!route) return go(to("overview"), { replace: true });
-  if (page?.stay?.(name, rest)) return showPlace(name);
+  if (route.kind === pageKind && page?.stay?.(name, rest)) return showPlace(name);
   page?.end?.();
   showProject();
   pageName = name;
+  pageKind = route.kind;
   page = route.module.exports ? route.build() : loadingPage(name, route.module);
   frame.main.replaceChildren(page.element);
   frame.main.scrollTop = 0;

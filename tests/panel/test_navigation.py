@@ -70,6 +70,18 @@ def test_each_released_address_opens_its_page_in_its_entry(open_page: Any, daemo
         expect(page.locator(".detail .tabs [aria-current]").first).not_to_have_text("Summary")
 
 
+def test_address_opens_the_same_page_from_the_list_of_its_section(open_page: Any) -> None:
+    page = open_page("#/overview")
+    paths = [address.rpartition(">")[2] for addresses in RELEASED.values() for address in addresses.split()]
+    for path in (path for path in paths if "/" in path):
+        titles = []
+        for start in ("operations", path.partition("/")[0]):
+            visit(page, start)
+            visit(page, path)
+            titles.append(page.title())
+        assert titles[0] == titles[1], path
+
+
 def test_tabs_of_an_entry_keep_their_keys_and_are_found(open_page: Any) -> None:
     page = open_page("#/nodes", user="viewer")
     tabs = page.locator(".tabbed-header .tab")

@@ -5,7 +5,7 @@ import { seesCluster } from "../permissions.js";
 // Returns a function that takes the arguments of the page, which is the export `name` of `file`.
 function lazyPage(file, name) {
   const module = lazyModule(`pages/${file}`);
-  return (...values) => ({ module, build: () => module.exports[name](...values) });
+  return (...values) => ({ module, kind: `${file}#${name}`, build: () => module.exports[name](...values) });
 }
 
 // Pages are preloaded in this order, so those come first that matter when a node fails.
@@ -134,7 +134,7 @@ const ROUTES = {
   settings: (rest) => (Object.hasOwn(SETTINGS_PAGES, rest[0]) ? SETTINGS_PAGES[rest[0]]() : settings(rest)),
 };
 
-/** The route of an address: {module, build()}, or null. `build()` makes the page once `module` is loaded. */
+/** The route of an address: {module, kind, build()}, or null. `build()` makes the page once `module` is loaded. */
 export function findRoute(name, rest) {
   if (!Object.hasOwn(ROUTES, name)) return null;
   if (name === "machines" && Object.hasOwn(ACROSS_VMS, rest[0])) return ACROSS_VMS[rest[0]]();

@@ -2,22 +2,8 @@
 import { currentPlace, go, to } from "../../router.js";
 import { h } from "../dom.js";
 
-// Parts of an address that are not the id of a row.
-const OTHER_PAGES = [
-  "imports",
-  "new",
-  "upload",
-  "url",
-  "kept",
-  "disks",
-  "health",
-  "groups",
-  "history",
-  "rdns",
-  "vpc",
-  "snapshots",
-  "schedules",
-];
+// Parts of an address that the route of a list takes, but that are not the id of a row.
+const OTHER_PAGES = ["kept", "disks", "vpc"];
 
 /**
  * `pageName`: first part of the address; `rest`: its other parts. `list`: a `listPage`. `detailOf(id, visit)`:
@@ -56,7 +42,7 @@ export function masterDetail({ pageName, title, list, detailOf, rest }) {
       return [[title, to(pageName)], ...(detail ? [[detail.name(), ""]] : [])];
     },
     stay(name, nextRest) {
-      if (name !== pageName || OTHER_PAGES.includes(nextRest[0]) || nextRest.at(-1) === "new") return false;
+      if (name !== pageName || OTHER_PAGES.includes(nextRest[0])) return false;
       list.applyQuery();
       show(nextRest);
       return true;

@@ -16,6 +16,3 @@ export const { header: backupHeader, crumbs: backupCrumbs, page: backupPage } = 
 /** The option `related` of the list of backups. */
 export const relatedLists = () =>
   RELATED.map((part) => ({ text: pageText(part), address: to("backups", part) })).filter(({ address }) => hasPage(address));
-
-/** Whether the part of an address after "backups" names a page, and not a backup. */
-export const isBackupTab = (part = "") => part !== "" && [...Object.keys(TABS), ...RELATED, "restored"].includes(part);

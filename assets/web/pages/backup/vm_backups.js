@@ -11,7 +11,7 @@ import { bytes, causeText, dateTime, loadTexts, number, t } from "../../i18n.js"
 import { isAllowed, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { filterList, loadState, rowsOf, watch } from "../../store.js";
-import { backupHeader, isBackupTab, relatedLists } from "./backup_frame.js";
+import { backupHeader, relatedLists } from "./backup_frame.js";
 import { runningOperations, workNote } from "./running_work.js";
 import { backupButtons, excludedText } from "./vm_backup_actions.js";
 
@@ -106,7 +106,7 @@ function noBackups() {
 
 /** The page. */
 export function vmBackupsPage(rest) {
-  const page = resourcePage({
+  return resourcePage({
     name: "backups",
     kind: "backups",
     rest,
@@ -138,5 +138,4 @@ export function vmBackupsPage(rest) {
       body: backupDetails,
     },
   });
-  return { ...page, stay: (name, next) => !isBackupTab(next[0]) && page.stay(name, next) };
 }

@@ -3189,7 +3189,7 @@ export default {
   "NetworkManager reports: {reason}": "NetworkManager şunu bildiriyor: {reason}",
   "{name} differs from its profile, so a change could not be undone": "{name} aygıtının durumu profilinden farklı, bu yüzden değişiklik geri alınamazdı",
   "{name} is not in use; set its MTU together with a bond, a bridge or an address": "{name} kullanımda değil; MTU değerini bir bond, köprü ya da adresle birlikte ayarlayın",
-  "NetworkManager does not answer": "NetworkManager yanıt vermiyor",
+  "a change of the host's network needs NetworkManager, which is not installed or does not answer": "sunucunun ağını değiştirmek için NetworkManager gerekir; NetworkManager kurulu değil ya da yanıt vermiyor",
   "use the host's own tools, or switch to the package {package}: girginosvm explain interface-unmanaged": "sunucunun kendi araçlarını kullanın ya da {package} paketine geçin: girginosvm explain interface-unmanaged",
   "{name} did not come up; the host's journal of NetworkManager says why": "{name} etkinleşmedi; nedeni sunucudaki NetworkManager günlüğünde yazar",
   "a file of the host's network cannot be used: {reason}": "sunucu ağına ait bir dosya kullanılamıyor: {reason}",

@@ -46,7 +46,7 @@ async def require_running() -> None:
     except HostError as error:
         raise HostError(
             "interface-unmanaged",
-            phrase("NetworkManager does not answer"),
+            phrase("a change of the host's network needs NetworkManager, which is not installed or does not answer"),
             hint=phrase(
                 "use the host's own tools, or switch to the package {package}: girginosvm explain interface-unmanaged",
                 package=host_names().network_manager,

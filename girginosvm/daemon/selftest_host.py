@@ -93,7 +93,7 @@ def check_selinux(mode: str, log: Path, started_s: float) -> list[SelftestStep]:
     """Return a line about SELinux, or one for each denial since this time, those that have stopped something first."""
     if mode == "disabled":
         return [SelftestStep("SELinux", "ok", "it is disabled, so it has denied nothing")]
-    kernel_log = "journalctl -b --grep 'avc: +denied'"
+    kernel_log = selinux_denials.SEARCH_COMMAND
     try:
         found = selinux_denials.read_since(log, started_s)
     except OSError as error:

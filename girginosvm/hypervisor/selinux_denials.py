@@ -16,6 +16,7 @@ import msgspec
 
 from girginosvm.hypervisor.selinux import type_of
 
+SEARCH_COMMAND: Final = "journalctl -b --grep 'avc: +denied'"
 _SETTINGS: Final = Path("/etc/audit/auditd.conf")
 _DEFAULT_LOG: Final = Path("/var/log/audit/audit.log")
 _RECORD: Final = re.compile(r"(?:node=\S+ )?type=(?P<type>\S+) msg=audit\((?P<time_s>\d+)\.\d+:\d+\): ?(?P<text>.*)")

@@ -476,7 +476,7 @@ CRASH_CASES = (
     ),
     CrashCase(
         "agent start",
-        "agent/facts.observe agent/facts.kvm agent/facts.capabilities agent/facts.processor "
+        "agent/facts.observe agent/facts.kvm agent/facts.capabilities agent/facts.processor agent/replicas.version "
         "agent/images.remove_leftovers agent/volumes.remove_leftovers "
         "agent/volumes.facts agent/propose agent/usage.read agent/disks.scan agent/passthrough.scan",
         restart_agent,

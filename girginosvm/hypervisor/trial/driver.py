@@ -17,7 +17,6 @@ from girginosvm.hypervisor.trial.interface import APPARMOR, Denials, FrameProbe,
 from girginosvm.hypervisor.vm_drivers import Consoles
 
 _LETTERS: Final = {"read": "r", "screen": "r", "write": "w", "flush": "s"}
-_SELINUX_SEARCH: Final = "journalctl -b --grep 'avc: +denied'"
 
 
 class HostTrials:
@@ -76,9 +75,13 @@ class HostTrials:
         try:
             found = await asyncio.to_thread(selinux_denials.read_since, log, since_s)
         except OSError as error:
-            raise HostError("program-failed", f"cannot read {log}: {error.strerror}", hint=_SELINUX_SEARCH) from error
+            raise HostError(
+                "program-failed", f"cannot read {log}: {error.strerror}", hint=selinux_denials.SEARCH_COMMAND
+            ) from error
         if not found.records:  # libvirt records the start of each VM
-            raise HostError("program-failed", f"{log} has no new record; does auditd run?", hint=_SELINUX_SEARCH)
+            raise HostError(
+                "program-failed", f"{log} has no new record; does auditd run?", hint=selinux_denials.SEARCH_COMMAND
+            )
         return Denials(mode, tuple(denial.text for denial in found.denials if denial.concerns_vms))
 
 

@@ -66,7 +66,8 @@ def journal(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[str]:
 def granted_to(vm: str) -> re.Pattern[str]:
     """The paths that our rules grant to a VM, with the variable, the aliases and the globs of apparmor.d(5)."""
     rules, aliases = ((RULES / name).read_text().replace('"', "") for name in confinement.RULE_FILES)
-    lines = [line for line in rules.splitlines() if line and not line.startswith(("#", "audit deny ", "/sys/"))]
+    of_no_vm = ("#", "audit deny ", "/sys/", "/dev/vhost-net rw,", "owner / rw,")
+    lines = [line for line in rules.splitlines() if line and not line.startswith(of_no_vm)]
     paths = [line.split()[0].replace("@{profile_name}", f"libvirt-{vm}") for line in lines]
     assert all(vm in path for path in paths), "a rule applies to the files of all VMs"
     for old, new in re.findall(r"^alias (\S+) ->\s+(\S+),$", aliases, re.MULTILINE):

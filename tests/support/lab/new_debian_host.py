@@ -73,6 +73,7 @@ class NewDebianHost(BootedHost):
         apt = ("apt-get", "--yes", "--no-install-recommends", "-o", "Dir::Etc::SourceList=/dev/null")
         self.run("env", "DEBIAN_FRONTEND=noninteractive", *apt, "install", *files, timeout=TIMEOUT_S)
         self.run("systemctl", "restart", "girginosvm-raft", "girginosvm", timeout=TIMEOUT_S)
+        wait_until(self._takes_vms, TIMEOUT_S, "the first report of the node")
 
     def install_grub(self) -> None:
         """From its next start on, the host boots what GRUB chooses. Before, QEMU loads the first kernel itself."""
@@ -116,6 +117,11 @@ class NewDebianHost(BootedHost):
         read = "journalctl --sync; journalctl --quiet --output=cat _TRANSPORT=kernel _TRANSPORT=audit"
         lines = self.run("sh", "-ec", read, timeout=TIMEOUT_S).stdout.splitlines()
         return [line for line in lines if 'apparmor="DENIED"' in line]
+
+    def _takes_vms(self) -> bool:
+        time.sleep(3)
+        nodes, pools = (self.call("GET", f"/v1/{kind}")["items"] for kind in ("nodes", "pools"))
+        return any(node["cpu_vendor"] for node in nodes) and any(pool["capacity_bytes"] for pool in pools)
 
     def _processor_options(self) -> tuple[str, ...]:
         return AMD_PROCESSOR

@@ -88,7 +88,9 @@ def test_guest_and_data_outlast_upgrade_downgrade_removal_and_purge(
     shell(host, "apt-mark auto $(apt-mark showmanual | grep -E 'virt|qemu|guestfish' | grep -v libvirt-clients)")
     host.run("apt-mark", "manual", "girginosvm")
     data = shell(host, "find /var/lib/girginosvm/{storage,images,pki,db/state.db} | sort")
-    for action in (("remove", "girginosvm"), ("purge", "girginosvm"), ("autoremove", "--purge")):
+    # Other packages of this host suggest libvirt, which would keep it without our rule.
+    autoremove = ("autoremove", "--purge", "--option=APT::AutoRemove::SuggestsImportant=false")
+    for action in (("remove", "girginosvm"), ("purge", "girginosvm"), autoremove):
         host.apt(*action)
         assert (processes(host), host.qemu_processes()) == ({0}, guest), action
         assert shell(host, "find /var/lib/girginosvm/{storage,images,pki,db/state.db} | sort") == (0, data[1])

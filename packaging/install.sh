@@ -197,7 +197,8 @@ use_deb() {
     }
 
     add_package() {
-        local package sources=() wanted=()
+        local package sources=() wanted=() had_rpcbind=''
+        ! is_present rpcbind || had_rpcbind=yes
         package=$(package_of "$1")
         if has_requirements "$1"; then
             write_source "$1"
@@ -222,7 +223,11 @@ use_deb() {
                 warn "apt cannot install all of these recommended packages, so it installs none of them: ${wanted[*]}"
             wanted=()
         fi
-        to_its_end "$@" "${wanted[@]}"
+        to_its_end "$@" "${wanted[@]}" || return
+        # nfs-common brings rpcbind, which NFS 4 does not need. It would listen on all addresses, and there is no firewall.
+        if [ -z "$had_rpcbind" ] && is_present rpcbind; then
+            to_its_end systemctl disable --now rpcbind.socket rpcbind.service || warn "rpcbind listens on port 111"
+        fi
     }
 
     # dpkg would notice a missing requirement only after it has replaced the files.

@@ -35,4 +35,5 @@ def test_installer_takes_all_required_and_recommended_packages_from_the_bundle()
         states = host.run("dpkg-query", "-Wf", "${db:Status-Status}\n", *recommended).stdout.split()
         assert states == ["installed"] * len(recommended)
         assert "restic" in recommended
+        assert host.run("ss", "-Htuln", "sport = :111").stdout == ""  # that of rpcbind
         assert host.run("dpkg", "--audit").stdout == ""

@@ -20,7 +20,7 @@ from girginosvm.core.system.durable_files import replace_file
 from girginosvm.hypervisor.packages import kernels, running_system
 from girginosvm.hypervisor.packages.apt import boot_loader, dpkg_database, running_services
 from girginosvm.hypervisor.packages.apt.dpkg_database import State, apt_name
-from girginosvm.hypervisor.packages.apt.program import Apt, repair_commands
+from girginosvm.hypervisor.packages.apt.program import Apt, delete_downloads, repair_commands
 from girginosvm.hypervisor.packages.apt.resolution import Resolution, resolve
 from girginosvm.hypervisor.packages.job_files import read_record, write_record
 from girginosvm.hypervisor.packages.manager import (
@@ -143,6 +143,7 @@ class AptManager:
                 "program-failed",
                 f"apt has reported success, but has not installed {names}. Look for DPkg::Options in: apt-config dump",
             )
+        delete_downloads(resolution.transaction)
         unused = await dpkg_database.unused_settings(began_s)
         return JobResult("done", packages=resolution.among(wanted), unused_settings=tuple(unused))
 

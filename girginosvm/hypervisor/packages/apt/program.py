@@ -51,7 +51,8 @@ _SETTINGS: Final = (
 )
 _OPTIONS: Final = tuple(f"--option={setting}" for setting in _SETTINGS)
 _UPGRADE: Final = ("install", "--only-upgrade", "--mark-auto")  # each package keeps its mark, automatic or manual
-_LOCKS: Final = (*dpkg_database.LOCKS, Path("/var/lib/apt/lists/lock"), Path("/var/cache/apt/archives/lock"))
+_CACHE: Final = Path("/var/cache/apt/archives")
+_LOCKS: Final = (*dpkg_database.LOCKS, Path("/var/lib/apt/lists/lock"), _CACHE / "lock")
 _LOCK_WAIT_S: Final = 300
 _MAX_BYTES: Final = 16 << 20
 
@@ -75,6 +76,12 @@ def repair_commands(packages: Sequence[Package], state: State) -> list[str]:
         f"{configure} || true # it fails for a package that apt has to unpack again",
         f"{exact} || {{ run_apt update; {shlex.join((*install, *state.half_unpacked))}; }}",
     ]
+
+
+def delete_downloads(packages: Iterable[Package]) -> None:
+    """Delete these packages from apt's cache. apt itself deletes only what the same command has downloaded."""
+    for package in packages:
+        (_CACHE / f"{package.name}_{package.version.replace(':', '%3a')}_{package.arch}.deb").unlink(missing_ok=True)
 
 
 def describe_lock(program: str, process: int) -> str:
@@ -135,10 +142,9 @@ class Apt:
         await self._run(DOWNLOAD_S, *_UPGRADE, "--no-remove", "--download-only", *_exactly(packages))
 
     async def install(self, packages: Sequence[Package]) -> None:
-        """Install the packages, and delete them from the cache. After ``download`` this needs no server."""
+        """Install the packages. After ``download`` this needs no server."""
         running_services.protect()
-        cleanup = "--option=APT::Keep-Downloaded-Packages=false"
-        await self._run(INSTALL_S, *_UPGRADE, "--no-remove", cleanup, *_exactly(packages))
+        await self._run(INSTALL_S, *_UPGRADE, "--no-remove", *_exactly(packages))
 
     async def _run(self, timeout_s: int, *arguments: str) -> None:
         result = await self._try(timeout_s, *arguments, is_shown=True)

@@ -99,7 +99,7 @@ class NewDebianHost(BootedHost):
         def has_ended() -> bool:
             time.sleep(3)  # each start of curl takes the only processor from the node
             operation.update(self.call("GET", f"/v1/operations/{answer['operation']}"))
-            return operation["state"] != "running"
+            return bool(operation["state"] != "running")
 
         wait_until(has_ended, TIMEOUT_S, f"the end of {method} {path}")
         if operation["state"] != "done":

@@ -136,7 +136,7 @@ class NewDebianHost(BootedHost):
         shared = f"local,path={self.state}/shared,mount_tag=lab,security_model=none,readonly=on"
         options = ("-smbios", f"type=11,value={credential}", "-virtfs", shared)
         if self._has_grub:
-            return options
+            return *options, "-global", "nvme.bootindex=1"  # or the BIOS would try an empty disk, and no other
         system = new_debian() / "system"
         kernel, initramfs = (str((system / name).resolve()) for name in ("vmlinuz", "initrd.img"))
         return *options, "-kernel", kernel, "-initrd", initramfs, "-append", f"root=LABEL=system ro {BOOT_OPTIONS}"

@@ -25,7 +25,7 @@ center:
   --admin-password PASSWORD   the password itself; other users can read it in the list of processes
 node, witness:
   --center URL                join the cluster of this node, such as https://192.0.2.11:1997
-  --token-file FILE           file with a token from 'girginosvm membership token create'; - is standard input
+  --token-file FILE           file with a token from 'girginosvm cluster token create'; - is standard input
 all:
   --node-name NAME            default: the host's name
   --address IP                address at which other nodes reach this one; default: the host's first address
@@ -197,7 +197,7 @@ use_deb() {
     }
 
     add_package() {
-        local package sources=() wanted=() had_rpcbind=''
+        local package unread sources=() wanted=() had_rpcbind=''
         ! is_present rpcbind || had_rpcbind=yes
         package=$(package_of "$1")
         if has_requirements "$1"; then
@@ -205,7 +205,8 @@ use_deb() {
             sources=("${BUNDLE_SOURCE[@]}")
         fi
         # If a repository does not answer, the installation shows whether it is needed.
-        apt-get -q "${sources[@]}" update </dev/null >>$LOG 2>&1 || :
+        unread=$(apt-get -q "${sources[@]}" update </dev/null 2>&1 | tee -a $LOG |
+            awk '/^[EW]: Failed to fetch / && !found++ { print $5 }') || :
         set -- "${APT[@]}" "${sources[@]}" install
 
         # After an interruption, apt installs nothing new until each package is configured and has what it requires.
@@ -217,6 +218,9 @@ use_deb() {
         fi
 
         set -- "$@" --reinstall "$package"
+        [ -z "$unread" ] || "$@" --simulate >>$LOG 2>&1 ||
+            fail "apt cannot read $unread, and does not find the required packages; correct the host's sources of apt, or use" \
+                "a bundle that has these packages (make bundle DEPS=...), and run the installer again; details are in $LOG"
         [ -e $KEPT ] || mapfile -t wanted < <(recommended_packages "$package" "${sources[@]}")
         if [ ${#wanted[@]} -gt 0 ] && ! "$@" --simulate "${wanted[@]}" >/dev/null 2>&1; then
             ! "$@" --simulate >/dev/null 2>&1 ||
@@ -286,7 +290,8 @@ system_fault() {
     'x86_64 '*' platform:el10 '* | 'x86_64 10 '*' rhel '*) return ;;
     'x86_64 13  debian '*) ;;
     *)
-        echo "this host has $(os_release PRETTY_NAME) on $(uname -m); AlmaLinux 10 or Debian 13 on x86_64 is required"
+        echo "this host has $(os_release PRETTY_NAME) on $(uname -m); AlmaLinux 10 or Debian 13 on x86_64 is required, so" \
+            "upgrade this host to one of them, or install one anew"
         return
         ;;
     esac

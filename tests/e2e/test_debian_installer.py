@@ -215,6 +215,8 @@ def test_obstacles_are_named_and_repositories_are_used(host: Debian, releases: R
 
     host.copy(build_bundle(tmp_path, [releases.package], releases.key))
     assert f"Depends: {REQUIRED}" in refusal()
+    (host.files / "etc/apt/sources.list").write_text("deb http://127.0.0.1:9/debian trixie main\n")
+    assert "apt cannot read http://127.0.0.1:9/debian/" in refusal().splitlines()[-1]
     host.run("sh", "-ec", WRITE_INDEX)
     (host.files / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/repository ./\n")
     chains = "chain rest { drop; }; chain input { type filter hook input priority 0; iif != lo jump rest; }"

@@ -915,6 +915,8 @@ export default {
   "get the release from the publisher of the installed release": "sürümü, kurulu sürümün yayıncısından edinin",
   "{name} was changed or is incomplete: it does not match its signature": "{name} değiştirilmiş veya eksik: imzasıyla eşleşmiyor",
   "download the file again": "dosyayı yeniden indirin",
+  "the file is an RPM or a deb, but an update needs a bundle": "bu bir RPM veya deb dosyası; güncelleme için kurulum paketi gerekir",
+  "use the file girginosvm-VERSION-install.sh, which make bundle writes": "make bundle komutunun oluşturduğu girginosvm-VERSION-install.sh dosyasını kullanın",
   "the mirror's list of releases cannot be read: {reason}": "mirror sunucusunun sürüm listesi okunamıyor: {reason}",
   "on the mirror, write the list again with: make releases": "mirror sunucusunda listeyi şu komutla yeniden oluşturun: make releases",
   "the update service of this host is still busy with an earlier request": "bu sunucunun güncelleme servisi hâlâ önceki bir istekle meşgul",

@@ -72,6 +72,12 @@ def read_bundle(path: Path) -> BundleFile | None:
         return BundleFile(whole.hexdigest(), file.tell(), script.hexdigest(), checksums, unsigned)
 
 
+def is_package(path: Path) -> bool:
+    """Return whether a file begins as an RPM or a deb does. Raises OSError."""
+    with path.open("rb") as file:
+        return file.read(32).startswith((b"\xed\xab\xee\xdb", b"!<arch>\ndebian-binary"))
+
+
 def version_in(checksums: bytes) -> str:
     """Return the version of the package that a list of checksums names; empty if it names none."""
     package = _PACKAGE.search(checksums.decode("utf-8", "replace"))

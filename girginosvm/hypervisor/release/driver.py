@@ -59,6 +59,12 @@ class HostReleases:
         """Read a whole bundle, and verify it with the installed key."""
         key = self._required_key()
         try:
+            if await asyncio.to_thread(bundle_file.is_package, bundle):
+                raise SafetyCheckFailed(
+                    "release-changed",
+                    phrase("the file is an RPM or a deb, but an update needs a bundle"),
+                    hint=phrase("use the file girginosvm-VERSION-install.sh, which make bundle writes"),
+                )
             content = await asyncio.to_thread(bundle_file.read_bundle, bundle)
         except OSError as error:
             raise disk_error("release-file", str(bundle), error) from error

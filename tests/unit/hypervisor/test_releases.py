@@ -107,6 +107,15 @@ async def test_changed_bundle_is_refused(driver: Releases, bundle: Path, tmp_pat
     assert refusal.value.code == "release-changed"
 
 
+@pytest.mark.parametrize(
+    "head", [b"\xed\xab\xee\xdb\x03\x00", b"!<arch>\ndebian-binary   1767225600"], ids=["rpm", "deb"]
+)
+async def test_package_is_named_as_no_bundle(driver: Releases, tmp_path: Path, head: bytes) -> None:
+    (tmp_path / "package").write_bytes(head + bytes(100))
+    with pytest.raises(Problem, match="is an RPM or a deb, but an update needs a bundle"):
+        await driver.verify(tmp_path / "package")
+
+
 async def test_bundle_and_list_of_another_key_are_foreign(driver: Releases, tmp_path: Path) -> None:
     stranger = Publisher(tmp_path / "stranger")
     for call in (driver.verify(stranger.bundle("0.10.0")), driver.verify_list(*stranger.write_list())):

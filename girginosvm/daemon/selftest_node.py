@@ -21,6 +21,7 @@ from typing import Any, Final, Self
 from girginosvm.core.system.child_process import CHILD_FLAG, own_command
 
 _START_TIMEOUT_S: Final = 60
+_SLOW_HOST_FACTOR: Final = 10
 _END_TIMEOUT_S: Final = 20
 _POLL_S: Final = 0.1
 # Below the ports that the kernel gives to outgoing connections.
@@ -99,13 +100,15 @@ class _Node:
     def wait_until_ready(self) -> None:
         """Wait until the node accepts VMs. Raises SelftestError with the end of its log if it does not start."""
         cli_error = import_module("girginosvm.cli.errors").CliError
-        end_s = time.monotonic() + _START_TIMEOUT_S
+        # This process has imported all modules, so its processor time shows how slow the host is.
+        own_s = time.process_time()
+        end_s = time.monotonic() + max(_START_TIMEOUT_S, _SLOW_HOST_FACTOR * own_s)
         while not self._has_ended() and time.monotonic() < end_s:
             with contextlib.suppress(cli_error):
                 pools = self._client.get("/v1/pools").value["items"]
                 if pools and pools[0]["capacity_bytes"]:
                     return
-            time.sleep(_POLL_S)
+            time.sleep(max(_POLL_S, own_s / 100))  # each question takes the processor from the node
         with open(self._log, encoding="utf-8", errors="replace") as log:
             raise SelftestError(f"the node does not start; the end of its log: {log.read()[-2000:]}")
 

@@ -23,6 +23,8 @@ packages=(
     # Shared storage: the clients, then the servers. AlmaLinux has no program `rbd`, so ceph-common is only for the tests.
     librbd1 qemu-block-extra libvirt-daemon-driver-secret nfs-common virt-install
     ceph-mon ceph-osd ceph-mgr nfs-kernel-server
+    # A LUN for all nodes, and encrypted pools. The array is the kernel's target, which needs no program.
+    open-iscsi multipath-tools sg3-utils cryptsetup-bin systemd-cryptsetup tpm2-tools
 )
 
 # Its mounts and processes end with the command.
@@ -53,6 +55,7 @@ install_packages() {
     inside apt-get -y --no-install-recommends install "${packages[@]}"
     inside apt-get clean
     inside systemctl disable vsftpd.service nfs-server.service nfs-blkmap.service rpcbind.service rpcbind.socket
+    inside systemctl disable multipathd.service multipathd.socket iscsid.service iscsid.socket open-iscsi.service
     rm -f "$root"/etc/systemd/system/*.wants/ceph*
     copy_network_settings # ca-certificates has replaced the certificates
     cp requirements/dev.txt "$root/opt/requirements.txt"

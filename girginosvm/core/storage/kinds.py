@@ -10,6 +10,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from girginosvm.core.storage.lun import LUN_PREFIX
 from girginosvm.core.storage.shared import NFS_DIRECTORY, RBD_PREFIX
 
 
@@ -24,8 +25,9 @@ class StorageKind(msgspec.Struct, frozen=True, kw_only=True):
     is_thin: bool  # a disk takes only the space of its data, so a full pool stops guests
     holds_files: bool  # it is a directory, which can also take saved memory and the scratch files of backups
     has_linked_clones: bool
-    # What keeps the former node of a VM from writing: the storage refuses its recorded clients, or QEMU's file lock.
-    fence: Literal["blocklist", "lock", "none"] = "none"
+    # What keeps the former node of a VM from writing: Ceph refuses its recorded clients, QEMU has a file lock, or the
+    # array refuses the whole host.
+    fence: Literal["blocklist", "lock", "reservation", "none"] = "none"
 
 
 LVM_THIN: Final = StorageKind(
@@ -39,6 +41,7 @@ LVM_THIN: Final = StorageKind(
     has_linked_clones=False,
 )
 LVM: Final = msgspec.structs.replace(LVM_THIN, name="lvm", paths="/dev/*", snapshots="none", is_thin=False)
+LUN: Final = msgspec.structs.replace(LVM, name="lun", paths=f"{LUN_PREFIX}*", reach="cluster", fence="reservation")
 DIRECTORY: Final = StorageKind(
     name="directory",
     paths="*",
@@ -62,7 +65,7 @@ RBD: Final = StorageKind(
     fence="blocklist",
 )
 # The first kind whose pattern matches a path has it.
-KINDS: Final = [LVM_THIN, LVM, RBD, NFS, DIRECTORY]
+KINDS: Final = [LUN, LVM_THIN, LVM, RBD, NFS, DIRECTORY]
 
 
 def kind_of(path: str) -> StorageKind:

@@ -1,4 +1,4 @@
-"""Data types of storage pools that all nodes reach: Ceph (RBD) and NFS."""
+"""Data types of storage pools that all nodes reach: Ceph (RBD), NFS, and a LUN (``lun.py``)."""
 
 from __future__ import annotations
 
@@ -64,11 +64,19 @@ class NfsSettings(msgspec.Struct, frozen=True, kw_only=True, tag="nfs"):
     export: str
 
 
+class LunSettings(msgspec.Struct, frozen=True, kw_only=True, tag="lun"):
+    """Which LUN a pool is on, and whether its fence resets the LUN."""
+
+    wwid: str
+    trust_abort: bool = False  # the administrator vouches that the array's PREEMPT AND ABORT waits for slow writes
+    reports_aborts: bool = True  # the bit TAS: other hosts learn at once that a reset has aborted their writes
+
+
 class SharedPoolSpec(msgspec.Struct, frozen=True, kw_only=True):
     """What a host needs to reach a shared pool. ``key`` is that of the Ceph user, in base64."""
 
     path: str
-    settings: CephSettings | NfsSettings
+    settings: CephSettings | NfsSettings | LunSettings
     node: str  # the ID of this node
     key: str = ""
 

@@ -1,15 +1,16 @@
-"""Adds pools on Ceph and NFS to the databases of tests, as they are after a successful trial."""
+"""Adds pools on Ceph, NFS and a LUN to the databases of tests, as they are after a successful trial."""
 
 from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.core.storage.shared import CephSettings, NfsSettings
+from girginosvm.core.storage.shared import CephSettings, LunSettings, NfsSettings
 from girginosvm.features.storage.shared_pool.commands import StoreSharedPool
 from girginosvm.features.storage.shared_pool.records import FenceProof
 from girginosvm.features.storage.shared_pool.reports import PoolFigures, ReportSharedPool
 
 CEPH = CephSettings(monitors=("127.0.0.1:3300",), pool="vms", user="gvm")
 NFS = NfsSettings(server="127.0.0.1", export="/export")
+LUN = LunSettings(wwid="36001405a1b2c3d4e5f60718293a4b5c6")
 KEY = "AQAAAAAAAAAAABAAAAECAwQFBgcICQoLDA0ODw=="
 PROVED = FenceProof(result="proved", took_ms=700)
 

@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, PreconditionFailed
 from girginosvm.core.fields import Name, field
+from girginosvm.core.storage.shared import LunSettings
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation import service as operations
@@ -106,10 +107,10 @@ def _await_nodes(tx: Tx, pool: str) -> dict[str, str]:
 @action(
     "POST /v1/shared-pools",
     permission="pool.report",
-    summary="Store a new storage pool on Ceph or NFS",
+    summary="Store a new storage pool on Ceph, NFS or a LUN",
     audit="create storage pool {name}",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
 )
 class StoreSharedPool(Command, frozen=True, kw_only=True):
     """Sent after `storage pool create` has tested the storage. The pools of a joining node are stored as unclaimed."""
@@ -120,6 +121,9 @@ class StoreSharedPool(Command, frozen=True, kw_only=True):
     reserve_percent: Annotated[int, field("Part of the space that is kept free, in percent.", ge=0, le=90)] = 5
     is_claimed: Annotated[bool, field("No other cluster has used it.")] = True
     proof: _Proof = FenceProof()
+
+    def needs_version(self) -> int:
+        return 2 if isinstance(self.settings, LunSettings) else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         require_no_rehearsal(tx)
@@ -137,10 +141,10 @@ class StoreSharedPool(Command, frozen=True, kw_only=True):
 @action(
     "POST /v1/shared-pools/{pool}/settings",
     permission="pool.report",
-    summary="Store new settings of a storage pool on Ceph",
+    summary="Store new settings of a storage pool on Ceph or a LUN",
     audit="change storage pool {pool}",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
 )
 class StorePoolSettings(Command, frozen=True, kw_only=True):
     """Sent after `storage pool set` has tested the new settings."""
@@ -150,6 +154,9 @@ class StorePoolSettings(Command, frozen=True, kw_only=True):
     settings: Annotated[Settings, field("Where the storage is.")]
     key: _Key
     proof: _Proof = FenceProof()
+
+    def needs_version(self) -> int:
+        return 2 if isinstance(self.settings, LunSettings) else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = _get_unchanged(tx, self.pool, self.revision)

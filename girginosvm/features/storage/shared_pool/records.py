@@ -6,18 +6,19 @@ from typing import Final, Literal
 
 import msgspec
 
-from girginosvm.core.storage.shared import CephSettings, NfsSettings, nfs_pool_path, rbd_pool_path
+from girginosvm.core.storage.lun import lun_pool_path
+from girginosvm.core.storage.shared import CephSettings, LunSettings, NfsSettings, nfs_pool_path, rbd_pool_path
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.state.records import Database, Record
 
-Settings = CephSettings | NfsSettings
+Settings = CephSettings | NfsSettings | LunSettings
 FenceResult = Literal["proved", "failed", "untried"]
 Health = Literal["ok", "warning", "error", "unknown"]
 _SQL: Final = "SELECT pool.*, s.* FROM shared_pool s JOIN pool ON pool.id = s.pool"
 
 
 class SharedPool(Pool, frozen=True, kw_only=True, rename={"settings_json": "settings"}):
-    """A pool on Ceph or NFS, with the last report on its space and health."""
+    """A pool on Ceph, NFS or a LUN, with the last report on its space and health."""
 
     settings_json: str
     key: str  # encrypted with the cluster key
@@ -118,6 +119,8 @@ def silent_clients_in(db: Database, pool: str) -> tuple[SilentClient, ...]:
 
 def path_of(name: str, settings: Settings) -> str:
     """Return the path of a shared pool with this name."""
+    if isinstance(settings, LunSettings):
+        return lun_pool_path(settings.wwid)
     return rbd_pool_path(name) if isinstance(settings, CephSettings) else nfs_pool_path(name)
 
 
@@ -125,4 +128,6 @@ def storage_of(settings: Settings) -> str:
     """Return a text that identifies the storage, whichever monitors and user lead to it."""
     if isinstance(settings, CephSettings):
         return f"ceph:{settings.fsid}/{settings.pool}"
+    if isinstance(settings, LunSettings):
+        return f"lun:{settings.wwid}"
     return f"nfs:{settings.server}:{settings.export}"

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.storage.shared import CephSettings
+from girginosvm.core.storage.shared import CephSettings, LunSettings
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.shared_pool import records, service
 from girginosvm.state.records import Database
 
 
 class SharedPoolDetails(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings and the state of a pool on Ceph or NFS.
+    """The settings and the state of a pool on Ceph, NFS or a LUN.
 
     ``claimed``: false while nothing starts, is fenced or is deleted in it. ``fence``: the result of its last fencing
     test, at ``fence_at``, which took ``fence_ms``. ``orphans``: disks that belong to no VM; see `storage disk retain`.
+
+    ``lun``: its WWID. ``trust_abort``: its fence does not reset the LUN. ``reports_aborts``: the array's bit TAS.
     """
 
     ceph_monitors: tuple[str, ...] = ()
@@ -22,6 +24,9 @@ class SharedPoolDetails(msgspec.Struct, frozen=True, kw_only=True):
     ceph_user: str = ""
     ceph_fsid: str = ""
     nfs: str = ""
+    lun: str = ""
+    trust_abort: bool | None = None
+    reports_aborts: bool | None = None
     claimed: bool
     full: bool
     health_detail: str
@@ -75,5 +80,9 @@ def describe(db: Database, pool: records.SharedPool) -> SharedPoolDetails:
     if isinstance(at, CephSettings):
         return msgspec.structs.replace(
             details, ceph_monitors=at.monitors, ceph_pool=at.pool, ceph_user=at.user, ceph_fsid=at.fsid
+        )
+    if isinstance(at, LunSettings):
+        return msgspec.structs.replace(
+            details, lun=at.wwid, trust_abort=at.trust_abort, reports_aborts=at.reports_aborts
         )
     return msgspec.structs.replace(details, nfs=f"{at.server}:{at.export}")

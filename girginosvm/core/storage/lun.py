@@ -105,12 +105,18 @@ class LunLog(Protocol):
     """What the driver of a pool on a LUN asks of the cluster. Each method raises HostError if the log refuses."""
 
     def turn(self, pool: str) -> AbstractAsyncContextManager[None]:
-        """Return a block in which only this node changes LVM's metadata in the pool with this path.
+        """Return a block in which only this task changes LVM's metadata in the pool with this path.
 
         The turn ends when no command of the block runs any more, or with a fence of this node; never by time."""
 
-    async def record_volumes(self, paths: Collection[str]) -> None:
-        """Return when this node is admitted, and the log allows it to activate these volumes of one pool."""
+    def use_volumes(
+        self, paths: Collection[str], *, alone: bool = False, wait: bool = True
+    ) -> AbstractAsyncContextManager[None]:
+        """Return a block in which this node is admitted, and has the rows of these volumes of one pool.
 
-    async def end_volumes(self, paths: Collection[str]) -> None:
-        """Tell the log that this host has removed the devices of these volumes of one pool."""
+        The node gives up none of them during the block, and a fence ends it before the next admission opens the gate.
+        With ``alone`` no other node has a row, not even for a migration. Without ``wait`` no node is asked to give one
+        up."""
+
+    async def give_up(self, paths: Collection[str]) -> None:
+        """Remove the devices of these volumes of one pool, and end their rows. Those in use stay."""

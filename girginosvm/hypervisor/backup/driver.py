@@ -34,6 +34,7 @@ from girginosvm.hypervisor.backup.freezing import FREEZE_TIMEOUT_S, Freezer
 from girginosvm.hypervisor.backup.nbd import load_library
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
 from girginosvm.hypervisor.libvirt.managed_domains import find_running
+from girginosvm.hypervisor.shared_disks.gate import WriteGate
 
 _TIMEOUT_S: Final = 4 * FREEZE_TIMEOUT_S
 _BLOCK_BYTES: Final = 512  # the unit of st_blocks
@@ -57,8 +58,11 @@ class _Active(msgspec.Struct):
 class LibvirtDiskExports:
     """The interface ``DiskExports``. ``directory`` is ours, and is empty after a boot."""
 
-    def __init__(self, connection: LibvirtConnection, directory: Path, carriers: Carriers) -> None:
+    def __init__(
+        self, connection: LibvirtConnection, directory: Path, carriers: Carriers, gate: WriteGate | None = None
+    ) -> None:
         self._connection, self._carriers = connection, carriers
+        self._gate = gate or WriteGate(connection)
         self._collecting: set[asyncio.Task[None]] = set()
         self._files = ExportFiles(directory)
         self._freezer = Freezer(connection, directory)
@@ -140,6 +144,7 @@ class LibvirtDiskExports:
         export = await self._call(spec.vm, "beginning a backup", partial(self._begin_in_guest, spec=spec))
         disks = {disk.name: disk for disk in export.disks}
         active.scratch_files = [guest_export.scratch_file(spec, name) for name in disks]
+        await self._gate.open(disk.path for name, disk in spec.disks.items() if name not in disks)
         if spec.vm in self._starting and not disks:
             raise export_ended()
         active.servers = [

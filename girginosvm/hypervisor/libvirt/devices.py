@@ -14,6 +14,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
+from girginosvm.core.storage.kinds import LUN, kind_of
 from girginosvm.hypervisor.foreign_definition import data_targets, find_losses, find_obstacles
 from girginosvm.hypervisor.growth.hotplug import grow_guest
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -73,9 +74,11 @@ class LibvirtDevices:
             return True
 
         await self._gate.probe([disk.path])
-        if all(lvm_names(disk.path)):
+        if kind_of(disk.path) is LUN:
+            await self._gate.grow_volume(disk.path, size_bytes)
+        elif all(lvm_names(disk.path)):
             await lvm_growth.grow(disk.path, size_bytes)
-        if not await self._connection.call(f"enlarging {disk.path}", grow_in_use):
+        if not await self._connection.call(f"enlarging {disk.path}", grow_in_use) and kind_of(disk.path) is not LUN:
             await self._disks.grow(disk, size_bytes)
 
     async def grow_guest(self, spec: DomainSpec) -> None:

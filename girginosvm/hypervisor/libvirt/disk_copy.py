@@ -99,6 +99,7 @@ class DiskCopier:
         self._calls.add(spec.vm)
         try:
             await self._gate.probe(disk.path for disk in spec.disks.values())
+            await self._gate.open((*spec.disks, *(disk.path for disk in spec.disks.values())))
             for path in filter(is_rbd, (disk.path for disk in spec.disks.values())):
                 spec.image_sizes[path] = (await describe(path, "raw"))["virtual-size"]
             while await self._copy_until_equal(spec) and not await self._switch(spec):

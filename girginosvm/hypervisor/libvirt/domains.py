@@ -115,6 +115,7 @@ class LibvirtDomains:
         async with self._starting(vm):
             if disks := await call(start):  # a shared pool that hangs must not occupy the connection of all VMs
                 await self._gate.probe(disks)
+                await self._gate.open(disks)
                 await call(partial(start, may_wait=True), is_separate=True)
 
     async def pause_guest(self, vm: str, *, generation: int) -> None:

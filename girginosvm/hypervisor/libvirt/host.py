@@ -93,7 +93,7 @@ class LibvirtHost:
         self._clocks = GuestClocks(self._connection)
         self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
         carriers = Carriers(ChangeLists(runtime_dir / "changes"), qemu_logs)
-        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup", carriers)
+        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup", carriers, gate)
         self._connection.lifecycle_handlers.append(self._exports.on_lifecycle)
         self.disk_exports: DiskExports = with_failpoints(self._exports, "disk_exports")
         self._overlays = LibvirtOverlays(self._connection, gate)

@@ -121,10 +121,12 @@ class LibvirtMigrations:
         self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
     ) -> None:
         """See ``Migrations``."""
+        await self._gate.open(disk.path for disk in files.disks)
         await send_disks(files, writer, on_progress)
 
     async def receive_stopped(self, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
         """See ``Migrations``."""
+        await self._gate.open(disk.path for disk in files.disks)
         await receive_disks(files, reader)
 
     async def copy_disks(self, spec: DiskCopySpec) -> None:

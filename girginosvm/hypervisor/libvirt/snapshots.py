@@ -123,6 +123,7 @@ class LibvirtSnapshots:
         if missing:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {missing[0]}")
         await self._gate.probe(disk.path for disk in spec.disks)
+        await self._gate.open(disk.path for disk in spec.disks)
         await self._with_guest(spec.vm, "powering off", lambda domain: domain.destroy())
         for disk in spec.disks:
             await self._disks.revert(disk, spec.id, spec.volumes.get(disk.path), spec.sizes.get(disk.path, 0))
@@ -145,6 +146,7 @@ class LibvirtSnapshots:
         paths = [disk.path for disk in spec.disks]
         await self._gate.probe(paths)
         self._gate.require_room(paths)
+        await self._gate.open(paths)
         load = partial(_load_once, spec=spec)
         await self._connection.call_separately(f"loading the memory of {spec.vm}", load, timeout_s=_TIMEOUT_S)
 
@@ -160,6 +162,7 @@ class LibvirtSnapshots:
 
     async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec, volume: VolumeSpec | None = None) -> None:
         """See ``Snapshots``."""
+        await self._gate.open((source.path, target.path))
         await self._disks.export(snapshot, source, target, volume)
 
     async def send(

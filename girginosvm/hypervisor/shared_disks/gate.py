@@ -70,6 +70,15 @@ class WriteGate:
                 self._probes[pool] = asyncio.create_task(self._require_pools().probe(pool))
             self._is_full[pool] = (await asyncio.shield(self._probes[pool])).is_full
 
+    async def open(self, paths: Iterable[str]) -> None:
+        """Make disks ready for a guest or a program of this host. Raises HostError as ``SharedPools.open_disks``."""
+        if disks := shared(paths):
+            await self._require_pools().open_disks(disks)
+
+    async def grow_volume(self, path: str, size_bytes: int) -> None:
+        """See ``SharedPools``."""
+        await self._require_pools().grow_volume(path, size_bytes)
+
     def require_room(self, paths: Iterable[str]) -> None:
         """Raise HostError if ``probe`` has found one of these disks in a full pool on Ceph.
 
@@ -134,6 +143,7 @@ class WriteGate:
         if shared([path]):
             self._connection.wait_for(self.probe([path]))
             self.require_room([path])
+            self._connection.wait_for(self.open([path]))
         if not with_clients([path]):
             yield
             return

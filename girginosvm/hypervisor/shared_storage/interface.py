@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Protocol
 
+from girginosvm.core.storage.lun import LunLog
 from girginosvm.core.storage.shared import DiskClient, RecordClients, SharedPoolSpec, SharedPoolState
 
 
 class SharedPools(Protocol):
-    """The connections of this host to Ceph and NFS, and their fences. The disks in them belong to ``Volumes``.
+    """The connections of this host to Ceph, NFS and LUNs, and their fences. The disks belong to ``Volumes``.
 
     Every call has a time limit. While a pool is not connected or does not answer, the calls of all drivers for it raise
     HostError ``pool-unavailable``, and delay no call for another pool.
@@ -42,6 +43,21 @@ class SharedPools(Protocol):
 
     def set_recorder(self, record: RecordClients) -> None:
         """Name the function that the drivers call before a new client of Ceph can write to a disk of a VM."""
+
+    def set_lun_log(self, log: LunLog) -> None:
+        """Name the log that the drivers ask before they activate or change a volume on a LUN."""
+
+    async def open_disks(self, paths: Collection[str]) -> None:
+        """Make disks ready to be opened on this host. Drivers call it before a guest or a program opens one.
+
+        A volume on a LUN is recorded and activated, unless it is; other disks need nothing. Raises HostError if this
+        node may not have one."""
+
+    async def grow_volume(self, path: str, size_bytes: int) -> None:
+        """Enlarge a volume on a LUN to at least this size, with zeros. Its guest is not told."""
+
+    async def grow_pool(self, path: str) -> None:
+        """Give a pool on a LUN all space that this host's gate has."""
 
     async def admit(self, vm: str, disks: Collection[str]) -> None:
         """Record this host's clients of those ``disks`` that are on Ceph. Drivers call it before they resume a guest.

@@ -56,7 +56,7 @@ def _lvm_driver(root: Path) -> PoolDriver:
     return LvmVolumes()
 
 
-# By the name of each kind, what makes its driver from the root directory of the node. The drivers of Ceph and NFS
+# By the name of each kind, what makes its driver from the root directory of the node. The drivers of shared pools
 # come from ``HostSharedPools``.
 DRIVERS: Final[dict[str, Callable[[Path], PoolDriver]]] = {
     DIRECTORY.name: DirectoryVolumes,

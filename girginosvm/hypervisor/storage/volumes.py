@@ -32,7 +32,7 @@ class HostVolumes:
     """The interface ``Volumes``. Directories are below ``root``.
 
     A pool can be unmounted during a call. So it is checked before a change, and again before a result is trusted.
-    The drivers of Ceph and NFS do that themselves, and need no marker: their settings say which storage it is.
+    The drivers of shared pools do that themselves, and need no marker: their settings say which storage it is.
     """
 
     def __init__(self, root: Path, shared: HostSharedPools | None = None) -> None:
@@ -50,6 +50,10 @@ class HostVolumes:
     async def _require(self, path: str) -> None:
         if _has_marker(path):
             await self._known.require(path)
+
+    async def _open(self, *disks: DiskSpec) -> None:
+        if paths := [disk.path for disk in disks if not _has_marker(disk.path)]:
+            await self._shared_pools(paths[0]).open_disks(paths)
 
     async def ensure_pool(self, path: str, history: PoolHistory | None = None) -> None:
         """See ``Volumes``."""
@@ -84,6 +88,7 @@ class HostVolumes:
     async def fill(self, disk: DiskSpec) -> AsyncIterator[DiskSpec]:
         """See ``Volumes``."""
         await self._require(os.path.dirname(disk.path))
+        await self._open(disk)
         yield disk
         await self._require(os.path.dirname(disk.path))
 
@@ -95,6 +100,7 @@ class HostVolumes:
 
     async def copy(self, source: DiskSpec, target: DiskSpec, size_bytes: int) -> None:
         """See ``Volumes``. qemu-img creates no file, so it fails by itself while a pool is not mounted."""
+        await self._open(source, target)
         if kind_of(target.path) is RBD:
             async with self._shared_pools(target.path).rbd.replacing(target.path) as scratch:
                 await disk_reuse.copy(source, DiskSpec(scratch, target.format, ""), size_bytes)

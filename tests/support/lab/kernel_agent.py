@@ -127,8 +127,20 @@ class LogSender:
             return os.pread(file.fileno(), status.st_size - start, start)
 
 
+def open_port(name: str) -> int:
+    """Open a virtio port. A host without one gives the number of a TCP port, on which the first caller is accepted."""
+    if not name.isdigit():
+        return os.open(name, os.O_RDWR)
+    import socket
+
+    with socket.create_server(("", int(name))) as server:
+        connection = server.accept()[0]
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection.detach()
+
+
 def main() -> None:
-    port, lock = os.open(sys.argv[1], os.O_RDWR), _thread.allocate_lock()
+    port, lock = open_port(sys.argv[1]), _thread.allocate_lock()
     logs = LogSender(port, lock)
     _thread.start_new_thread(logs.follow, ())
     send(port, lock, (0, 0, b"", b""))

@@ -17,9 +17,11 @@ from tests.support.lab.kernel_agent import LENGTH_BYTES, LOG, encode
 class AgentClient:
     """One connection, from the start of the host to its end."""
 
-    def __init__(self, path: Path) -> None:
-        self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.connect(str(path))
+    def __init__(self, agent: Path | socket.socket) -> None:
+        """``agent`` is the path of a Unix socket, or a connection."""
+        self._socket = agent if isinstance(agent, socket.socket) else socket.socket(socket.AF_UNIX)
+        if isinstance(agent, Path):
+            self._socket.connect(str(agent))
         self._changed = threading.Condition()
         self._replies: dict[int, tuple[Any, ...]] = {}
         self.logs: dict[str, bytearray] = {}  # the end of each log that the agent has sent, by its path

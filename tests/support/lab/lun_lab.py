@@ -1,0 +1,179 @@
+"""An array with one LUN, and hosts that reach it over two paths of iSCSI. All parts are those of Debian 13.
+
+Each host runs the real driver ``Luns`` in a service (``lun_service.py``), which tests and nodes call from outside.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import cast
+
+from girginosvm.hypervisor.lun.interface import Luns
+from tests.support.lab.lab_node import CHECKOUT
+from tests.support.lab.lun_client import RemoteLuns
+from tests.support.lab.lun_kernel import UserModeHost, kernel_directory
+from tests.support.lab.lun_switch import PATHS, LunSwitch
+from tests.support.lab.namespaces import LabError, Startable, wait_until
+
+WWID = "360014055a9e000000004000800000000"
+SECOND_WWID = "360014055a9e000200004000800000000"
+MAX_GIB = 256
+_TARGET_DEVICE = "/sys/kernel/config/target/core/iblock_0/lun"
+
+
+class Array(UserModeHost):
+    """Linux's target LIO. Its LUN is a sparse file of this machine."""
+
+    def __init__(self, state: Path, switch: LunSwitch, hosts: list[LunHost], size_gib: int, has_tas: bool) -> None:
+        super().__init__(state, switch, "h90")
+        self._lun_count = hosts[0].lun_count
+        self.file = state / "lun.raw"
+        self._initiators = [host.initiator for host in hosts]
+        self._size_gib = size_gib
+        self._has_tas = has_tas
+        self._delay_ms = 0
+
+    def wait_ready(self) -> None:
+        super().wait_ready()
+        values = (self._size_gib << 21, int(self._has_tas), self._lun_count)
+        self.run("bash", Path(__file__).with_name("lun_array.sh"), self.state, *map(str, values), *self._initiators)
+        if self._delay_ms:
+            self._load_table()
+
+    def delay_writes(self, milliseconds: int) -> None:
+        """Let each write take this long before it reaches the LUN. A change ends the writes that are waiting."""
+        self._delay_ms = milliseconds
+        self._load_table()
+
+    def waiting_writes(self) -> int:
+        """The number of writes that the array has accepted, and that ``delay_writes`` holds back."""
+        return int(self.run("dmsetup", "status", "lun").stdout.split()[4])
+
+    def report_aborts(self, has_tas: bool) -> None:
+        """Set the bit TAS: whether the array answers the commands that another host has aborted."""
+        self._has_tas = has_tas
+        self.shell(f"echo {has_tas:d} >{_TARGET_DEVICE}/attrib/emulate_tas")
+
+    def grow(self, size_gib: int) -> None:
+        """Enlarge the LUN to this size. A host sees that after its ``rescan``."""
+        self._size_gib = size_gib
+        self._load_table()
+
+    def forget_reservation(self) -> None:
+        """Lose power, and come back without registrations, as an array that only claims to have APTPL."""
+        self.power_off()
+        shutil.rmtree(self.state / "pr")
+        self.start()
+
+    def keys(self) -> set[str]:
+        """The registered keys, as the array itself has them."""
+        registrations = self.run("cat", f"{_TARGET_DEVICE}/pr/res_pr_registered_i_pts").stdout
+        return set(re.findall(r"Key: (0x[0-9a-f]{16})", registrations))
+
+    def read(self, offset: int, length: int) -> bytes:
+        """Read from the LUN, past all hosts and the array."""
+        with self.file.open("rb", buffering=0) as file:
+            return os.pread(file.fileno(), length, offset)
+
+    def _load_table(self) -> None:
+        target = f"delay /dev/ubda 0 0 /dev/ubda 0 {self._delay_ms}" if self._delay_ms else "linear /dev/ubda 0"
+        table = f"0 {self._size_gib << 21} {target}"
+        self.shell(f"export DM_DISABLE_UDEV=1; dmsetup load lun --table '{table}'; dmsetup resume --nolockfs lun")
+
+    def _disk_arguments(self) -> tuple[str, ...]:
+        self.file.touch()
+        os.truncate(self.file, MAX_GIB << 30)
+        return (f"ubd0={self.file}",)
+
+
+class LunHost(UserModeHost):
+    """A host with iscsid, multipathd, udev and the driver. The second host calls a single LUN ``mpatha``."""
+
+    def __init__(self, state: Path, switch: LunSwitch, name: str, lun_count: int) -> None:
+        super().__init__(state, switch, name)
+        self.lun_count = lun_count
+        self.initiator = f"iqn.2027-01.test.lab:{name}"
+        self.luns = cast(Luns, RemoteLuns(self.replication_address, switch.new_socket))
+        self._has_friendly_names = self.number % 10 == 2 and lun_count == 1
+        self.map_name = "mpatha" if self._has_friendly_names else WWID
+        self.device = f"/dev/mapper/{self.map_name}"
+
+    def wait_ready(self) -> None:
+        super().wait_ready()
+        self.restart_driver()
+        script, names = Path(__file__).with_name("lun_attach.sh"), "yes" if self._has_friendly_names else "no"
+        self.run("bash", script, self.initiator, "100", names, str(self.lun_count), timeout=120)
+        self._wait_for_driver()
+
+    def restart_driver(self) -> None:
+        """Kill the process of the driver, as an agent is killed, and start another. Its commands run on."""
+        had_driver = not self.run(
+            "sh", "-c", "kill -9 $(cat /run/luns.pid) && rm /run/luns.pid", check=False
+        ).returncode
+        service = f"{sys.executable} -m tests.support.lab.lun_service {self.replication_address}"
+        self.shell(f"cd {CHECKOUT}; setsid {service} >>/run/luns.log 2>&1 </dev/null &")
+        if had_driver:
+            self._wait_for_driver()
+
+    def cut_paths(self, *paths: int) -> None:
+        """Lose all frames on these paths, by default on both. The host gives a path up after about 7 s."""
+        for path in paths or PATHS:
+            self.switch.cut_path(self.name, path)
+
+    def restore_paths(self, *paths: int) -> None:
+        for path in paths or PATHS:
+            self.switch.restore_path(self.name, path)
+
+    def wait_for_paths(self, count: int) -> None:
+        """Wait until multipath uses this number of paths."""
+
+        def has_count() -> bool:
+            return len(re.findall(r"\d+:\d+ A ", self.run("dmsetup", "status", self.map_name).stdout)) == count
+
+        wait_until(has_count, 90, f"{count} paths on {self.name}")
+
+    def rescan(self) -> None:
+        """Let the host see a new size of the LUN, as an administrator does."""
+        self.shell(f"iscsiadm --mode session --rescan; multipathd resize map {self.map_name}")
+
+    def _wait_for_driver(self) -> None:
+        wait = "for _ in $(seq 600); do [ -s /run/luns.pid ] && exit; sleep 0.1; done; exit 1"
+        if self.run("bash", "-c", wait, check=False, timeout=120).returncode:
+            raise LabError(f"the driver of {self.name} did not start:\n{self.run('cat', '/run/luns.log').stdout}")
+
+
+class LunLab(Startable):
+    """The array, and hosts that are named h11, h12 and so on. So h1 and h2 can be nodes on the same switch."""
+
+    def __init__(
+        self, hosts: int = 2, *, size_gib: int = 8, has_tas: bool = True, luns: int = 1, switch: LunSwitch | None = None
+    ) -> None:
+        """With two ``luns``, ``SECOND_WWID`` has 1 GiB in sectors of 4096 bytes. The caller owns a given ``switch``."""
+        self.state = Path(tempfile.mkdtemp(prefix="gvm-lun-", dir="/var/tmp"))
+        self._has_own_switch = switch is None
+        self.switch = switch or LunSwitch(self.state / "switch")
+        self.hosts = [LunHost(self.state / f"h{n}", self.switch, f"h{n}", luns) for n in range(11, 11 + hosts)]
+        self.array = Array(self.state / "array", self.switch, self.hosts, size_gib, has_tas)
+
+    def start(self) -> None:
+        kernel_directory()
+        if self._has_own_switch:
+            self.switch.start()
+        for host in (self.array, *self.hosts):
+            host.boot()
+        self.array.wait_ready()
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(LunHost.wait_ready, self.hosts))
+
+    def stop(self) -> None:
+        for host in (*self.hosts, self.array):
+            host.stop()
+        if self._has_own_switch:
+            self.switch.stop()
+        shutil.rmtree(self.state, ignore_errors=True)

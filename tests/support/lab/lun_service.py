@@ -1,0 +1,62 @@
+"""Runs the real driver ``Luns`` in a host of the lab, for tests and nodes outside of it. A connection has one call."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import logging
+import os
+import sys
+import time
+import traceback
+from pathlib import Path
+from typing import Any
+
+from girginosvm.core.errors import HostError
+from girginosvm.hypervisor.lun.interface import Luns
+from tests.support.lab.lun_client import PORT, encode, receive
+
+
+@functools.cache
+def driver() -> Luns:
+    from girginosvm.hypervisor.lun.driver import HostLuns  # so that a caller sees why this fails
+
+    return HostLuns(Path("/run/girginosvm"))
+
+
+async def answer(method: str, arguments: tuple[Any, ...], options: dict[str, Any]) -> tuple[str, Any]:
+    began = time.monotonic()
+    try:
+        result = "returned", await getattr(driver(), method)(*arguments, **options)
+    except HostError as error:
+        result = "refused", vars(error)
+    except Exception:
+        result = "failed", traceback.format_exc()
+    logging.info("%s%s %s after %.2f s: %.400s", method, arguments, result[0], time.monotonic() - began, result[1])
+    return result
+
+
+async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError, asyncio.IncompleteReadError):
+        call = asyncio.create_task(answer(*await receive(reader)))
+        end_of_caller = asyncio.create_task(reader.read())
+        await asyncio.wait((call, end_of_caller), return_when=asyncio.FIRST_COMPLETED)
+        end_of_caller.cancel()
+        if not call.cancel():
+            writer.write(encode(call.result()))
+            await writer.drain()
+
+
+async def main(address: str) -> None:
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    Path("/run/girginosvm").mkdir(exist_ok=True)  # noqa: ASYNC240 - nothing else runs yet
+    with contextlib.suppress(Exception):
+        driver()
+    server = await asyncio.start_server(handle, address, PORT)
+    Path("/run/luns.pid").write_text(str(os.getpid()))  # noqa: ASYNC240 - a file in memory
+    await server.serve_forever()
+
+
+if __name__ == "__main__":
+    asyncio.run(main(sys.argv[1]))

@@ -50,11 +50,11 @@ async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 async def main(address: str) -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-    Path("/run/girginosvm").mkdir(exist_ok=True)  # noqa: ASYNC240 - nothing else runs yet
+    Path("/run/girginosvm").mkdir(exist_ok=True)
     with contextlib.suppress(Exception):
         driver()
     server = await asyncio.start_server(handle, address, PORT)
-    Path("/run/luns.pid").write_text(str(os.getpid()))  # noqa: ASYNC240 - a file in memory
+    Path("/run/luns.pid").write_text(str(os.getpid()))
     await server.serve_forever()
 
 

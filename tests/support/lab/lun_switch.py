@@ -19,7 +19,7 @@ class LunSwitch(ReplicationSwitch):
             self._run("ip", "link", "add", f"path{path}", "up", "type", "bridge")
 
     def connect_kernel(self, host: str) -> list[str]:
-        """Create the interfaces of a kernel, unless they exist. Returns that for replication, then those of the paths."""
+        """Create the interfaces of a kernel, unless they exist. Returns them, that for replication first."""
         bridges = {f"{host}r": "replication", **{f"{host}p{path}": f"path{path}" for path in PATHS}}
         if host not in self._kernels:
             self._kernels.add(host)

@@ -17,6 +17,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.features.monitoring.balance.figures import GOAL_PERCENT, SHORT_PERCENT, gauge_of
 from girginosvm.features.monitoring.balance.plan import make_plan
 from girginosvm.features.monitoring.balance.plan_types import Host, Unit
+from girginosvm.features.replication.protection.mobility import Reach
 from girginosvm.features.vm.placement_rule.book import RuleBook
 
 DAY = 1440
@@ -141,7 +142,7 @@ class Cluster:
             memory_bytes=vm.memory_bytes,
             cost_bytes=vm.cost_bytes,
             standby=self.standby.get(name, ""),
-            is_replicated=vm.storage == "replicated",
+            reach=Reach(frozenset((node, self.standby[name]) if vm.storage == "replicated" else ())),
             obstacle=Message("moved today") if self.minute - self._moved_at.get(name, -DAY) < DAY else None,
         )
 
@@ -211,7 +212,7 @@ def fullest_to_emptiest(size: Callable[[Unit], object]) -> Strategy:
                     for unit in units
                     if unit.steady_cpu >= 100 and target.cpu.used + unit.cpu < target.cpu.limit
                     if unit.memory_bytes <= target.free_bytes - target.reserved_bytes
-                    if not unit.is_replicated or unit.standby == target.id
+                    if target.id in unit.reach
                 )
                 if not (unit := next(fitting, None)):
                     break

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.storage.disks import is_drbd_device_sql
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
 from girginosvm.features.monitoring.balance.records import DAY_MS, HOUR_MS
+from girginosvm.features.replication.protection.mobility import COPIED_BYTES
 from girginosvm.features.replication.protection.service import NODES
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.selector import has_tag
@@ -19,7 +19,6 @@ from girginosvm.state.tx import Tx
 
 STAY_TAG: Final = "no-balance"
 LEAVES_SNAPSHOTS: Final = phrase("it would leave snapshots behind")
-_IS_LOCAL: Final = "pool NOT IN (SELECT pool FROM shared_pool)"
 _MOVES: Final = """SELECT 1 FROM balance_vm b CROSS JOIN balance_move m ON m.number = b.move
   LEFT JOIN operation o ON o.id = b.operation WHERE b.vm = vm.id"""
 _MIGRATIONS: Final = f"""SELECT 1 FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
@@ -29,9 +28,7 @@ _GUESTS: Final = f"""SELECT vm.id, iif(vm.project = 'default', '', vm.project ||
   ifnull((SELECT huge_bytes FROM vm_pinning p WHERE p.vm = vm.id AND p.node = vm.node), 0) AS huge_bytes,
   ifnull((SELECT json_array_length(pinning, '$.cpus') FROM vm_pinning p WHERE p.vm = vm.id AND p.node = vm.node), 0)
     AS dedicated_cpus,
-  (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk d WHERE d.vm = vm.id AND {_IS_LOCAL})
-    + (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot s WHERE s.vm = vm.id AND {_IS_LOCAL}) AS local_bytes,
-  EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND {is_drbd_device_sql("d.path")}) AS is_replicated,
+  {COPIED_BYTES} AS copied_bytes,
   ifnull((SELECT min(r.node) FROM {NODES} r WHERE r.vm = vm.id AND r.node <> vm.node), '') AS standby,
   {has_tag(STAY_TAG)} AS is_tagged,
   vm.doomed <> '' OR ifnull(f.generation, 0) < vm.generation OR {activity.has_work("vm.id", *activity.ALL_WORK)}
@@ -47,7 +44,7 @@ FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE {{column}} = ?1 ORDER BY vm.n
 
 
 class Guest(Record, frozen=True, kw_only=True):
-    """A VM, as balancing sees it. ``local_bytes``: its disks and snapshots outside shared pools."""
+    """A VM, as balancing sees it. ``copied_bytes``: what a migration copies of its disks and snapshots."""
 
     id: str
     name: str
@@ -56,8 +53,7 @@ class Guest(Record, frozen=True, kw_only=True):
     state: str
     huge_bytes: int
     dedicated_cpus: int
-    local_bytes: int
-    is_replicated: bool
+    copied_bytes: int
     standby: str
     is_tagged: bool
     is_busy: bool
@@ -75,7 +71,7 @@ class Guest(Record, frozen=True, kw_only=True):
     @property
     def cost_bytes(self) -> int:
         """What its migration copies, with memory and disks at their full sizes."""
-        return (self.memory_bytes if self.runs else 0) + (0 if self.is_replicated else self.local_bytes)
+        return (self.memory_bytes if self.runs else 0) + self.copied_bytes
 
     def obstacle(self) -> Message | None:
         """Return why balancing does not move it now, or None."""

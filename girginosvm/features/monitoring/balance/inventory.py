@@ -13,6 +13,7 @@ from girginosvm.features.cluster.node.placement import explain
 from girginosvm.features.monitoring.balance.figures import NodeFigures
 from girginosvm.features.monitoring.balance.guests import LEAVES_SNAPSHOTS, Guest, guests_on
 from girginosvm.features.monitoring.balance.plan_types import Unit
+from girginosvm.features.replication.protection.mobility import Reach, reach_of
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.migration.former_files.plan import count_staying, plan_files
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
@@ -41,8 +42,9 @@ class StoredInventory:
                 {guest.id: guest for guest in guests_on(self._reader, node)},
                 self._units.setdefault(node, {}),
             )
+            reach = reach_of(self._reader, guests)
             for vm in (vm for vm in guests if vm not in units):
-                unit = self._unit([guests[each] for each in self._book.unit(vm) if each in guests], node)
+                unit = self._unit([guests[each] for each in self._book.unit(vm) if each in guests], node, reach)
                 units.update(dict.fromkeys(unit.vms, unit))
         return self._units[node]
 
@@ -86,8 +88,8 @@ class StoredInventory:
             self._planned.add(row.id, target, row.memory_bytes, needs[row.id])
         return target
 
-    def _unit(self, guests: list[Guest], node: str) -> Unit:
-        guests.sort(key=lambda guest: not guest.is_replicated)  # such a VM decides where all of them can go
+    def _unit(self, guests: list[Guest], node: str, reach: Mapping[str, Reach]) -> Unit:
+        guests.sort(key=lambda guest: not reach[guest.id].only)  # the first one decides where all of them can go
         measured = self._figures[node].vms if node in self._figures else None
         needs = [measured[guest.id] for guest in guests if measured and guest.runs and guest.id in measured]
         obstacle = _first_reason(guests, Guest.obstacle)
@@ -104,7 +106,7 @@ class StoredInventory:
             memory_bytes=sum(guest.memory_bytes - guest.huge_bytes for guest in guests),
             cost_bytes=sum(guest.cost_bytes for guest in guests),
             standby=guests[0].standby,
-            is_replicated=guests[0].is_replicated,
+            reach=reach[guests[0].id],
             obstacle=obstacle,
             load_obstacle=_first_reason(guests, Guest.load_obstacle),
         )

@@ -123,7 +123,7 @@ class _Planner:
             node for node, each in effects.items() if rule in each.mended and not each.obstacle(is_for_rule=True)
         ]
         if not targets:
-            if unit.is_replicated:
+            if unit.reach.only:
                 return phrase("its standby node has no room, or a rule forbids swapping its two nodes")
             against = self._book.objections(unit.vms[0]).values()
             if others := sorted({each.rule.name for each in against if each.forbids and each.rule} - {rule.name}):
@@ -149,7 +149,7 @@ class _Planner:
             return self._move(unit, chain([first], targets), resource, reason)
         if forbidding:
             return phrase("a move would go against placement rule {rule}", rule=forbidding[0].name)
-        if unit.is_replicated:
+        if unit.reach.only:
             return phrase("it can move only to its standby node, which lacks free processor time or memory now")
         return phrase("no other node has enough free processor time and memory now")
 
@@ -224,7 +224,7 @@ def _fits(unit: Unit, host: Host, *, is_pressing: bool) -> bool:
         return False
     if host.id == unit.standby:  # a part of the reserve there is its own
         return unit.memory_bytes <= host.free_bytes
-    return not unit.is_replicated and unit.memory_bytes <= host.free_bytes - host.reserved_bytes
+    return host.id in unit.reach and unit.memory_bytes <= host.free_bytes - host.reserved_bytes
 
 
 def _add_load(host: Host, cpu: int, memory_bytes: int, dedicated_cpus: int = 0) -> LoadChange:

@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.monitoring.balance.figures import NodeGauge
+from girginosvm.features.replication.protection.mobility import ANY_NODE, Reach
 
 Cause = Literal["cpu", "memory", "rule"]
 
@@ -38,7 +39,7 @@ class Unit(msgspec.Struct, frozen=True, kw_only=True):
     memory_bytes: int  # what it may take on another one
     cost_bytes: int
     standby: str = ""
-    is_replicated: bool = False  # then it can move only to its standby node
+    reach: Reach = ANY_NODE
     obstacle: Message | None = None
     load_obstacle: Message | None = None  # with this one, it still moves for a rule
 

@@ -14,16 +14,14 @@ class Effects(NamedTuple):
     mended: list[Rule]
     broken: list[Rule]
     endangered: list[Rule]
-    is_replicated: bool  # the node that such a VM leaves remains its standby node
+    lasting: list[Rule]  # the hard ones of ``endangered``, if the VMs cannot simply get another standby node
 
     def obstacle(self, *, is_for_rule: bool) -> Rule | None:
         """Return a rule that forbids the move. Soft ones give way only to a move that mends a hard one."""
         if not is_for_rule:
             return next(iter((*self.broken, *self.endangered)), None)
-        if self.is_replicated and (hard := [rule for rule in self.endangered if not rule.is_soft]):
-            return hard[0]
         mends_hard = any(not rule.is_soft for rule in self.mended)
-        return next((rule for rule in self.broken if not (rule.is_soft and mends_hard)), None)
+        return next(iter((*self.lasting, *(rule for rule in self.broken if not (rule.is_soft and mends_hard)))), None)
 
 
 def effects_of(book: RuleBook, vms: Sequence[str], target: str) -> Effects:
@@ -35,11 +33,13 @@ def effects_of(book: RuleBook, vms: Sequence[str], target: str) -> Effects:
         book.move(vm, target)
     changes = [(rule, old, _faults(book, rule, vms)) for rule, old in zip(rules, before, strict=True)]
     book.members.update(members)
+    endangered = [rule for rule, old, new in changes if new.after_failover > old.after_failover]
+    is_bound = any(member.reach.only for member in members.values())
     return Effects(
         [rule for rule, old, new in changes if new.now < old.now],
         [rule for rule, old, new in changes if new.now > old.now or _meets_another(book, rule, target)],
-        [rule for rule, old, new in changes if new.after_failover > old.after_failover],
-        any(member.is_replicated for member in members.values()),
+        endangered,
+        [rule for rule in endangered if is_bound and not rule.is_soft],
     )
 
 
@@ -51,7 +51,7 @@ class _Faults(NamedTuple):
 def _faults(book: RuleBook, rule: Rule, vms: Sequence[str]) -> _Faults:
     if rule.kind in ("on", "not-on"):  # it may have very many VMs, of which only these change
         members = [book.members[vm] for vm in vms if rule in book.rules_of(vm)]
-        standbys = [each.standby for each in members if each.is_replicated and not rule.is_soft]
+        standbys = [each.standby for each in members if each.standby in each.reach.only and not rule.is_soft]
         return _Faults(sum(rule.excludes(each.node) for each in members), sum(map(rule.excludes, standbys)))
     return _Faults(len(book.misplaced(rule)), len(book.endangered(rule)))
 

@@ -9,6 +9,7 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.features.cluster.node.messages import PlacementMessage
+from girginosvm.features.replication.protection.mobility import ANY_NODE, Reach
 
 Kind = Literal["together", "apart", "on", "not-on"]
 # Why a VM needs a node. ``move``: it is new, or could also stay. ``failover``: it cannot stay. ``standby``: the node is
@@ -43,7 +44,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     source: str = ""
     standby: str = ""
     memory_bytes: int = 0
-    is_replicated: bool = False
+    reach: Reach = ANY_NODE
     must_leave: bool = False  # its node is being evacuated
 
 
@@ -195,8 +196,8 @@ class RuleBook:
             wanted |= {other.standby for other in beside} - {"", vm.standby}
         if vm.node:  # the others have to leave a closed node, too
             wanted -= {vm.node, *self._closed}
-        if wanted and purpose == "move" and vm.is_replicated:  # they may be able to meet only on a third node
-            wanted |= {vm.standby}.intersection(*((each.node, each.standby) for each in others if each.is_replicated))
+        if wanted and purpose == "move":  # they may be able to meet only on a third node
+            wanted |= {node for node in vm.reach.only - {vm.node} if all(node in each.reach for each in others)}
         if wanted:
             return [node for node in self.nodes if node not in wanted and not (beside and node == vm.node)]
         # It is the first to go, so the node has to suit those that follow.

@@ -83,9 +83,9 @@ def _check_vms(tx: Tx, vms: tuple[str, ...], rule_id: str) -> None:
 
 
 def _require_failovers(tx: Tx, book: RuleBook, rule: Rule) -> None:
-    """A VM on shared pools gets another standby node by itself. Replicated disks have to be copied there."""
+    """A VM gets another standby node by itself, unless its disks bind it to the present one."""
     for member in (book.members[vm] for vm in book.endangered(rule)):
-        if member.is_replicated:
+        if member.standby in member.reach.only:
             detail = phrase(
                 "the rule {rule} would keep VM {name} from failing over to its standby node {node}",
                 rule=rule.name,

@@ -114,7 +114,7 @@ def _unit_reasons(
             needed=format_size(needed),
             largest=format_size(largest),
         )
-    if not set(nodes).intersection(*((each.node, each.standby) for each in members if each.is_replicated)):
+    if not any(all(node in each.reach for each in members) for node in nodes):
         yield phrase("no node that may run {vms} has a copy of all their replicated disks", vms=names)
 
 

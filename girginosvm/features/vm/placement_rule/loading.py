@@ -10,7 +10,8 @@ import msgspec
 
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.overcommitted_memory import overcommit_sql
-from girginosvm.features.replication.protection.service import NODES, SHARED_VMS
+from girginosvm.features.replication.protection.mobility import reach_of
+from girginosvm.features.replication.protection.service import NODES
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.placement_rule.book import Member, Rule, RuleBook
 from girginosvm.features.vm.placement_rule.records import encode_list, get_rule
@@ -20,9 +21,7 @@ from girginosvm.state.records import Database
 _LISTED: Final = "IN (SELECT value FROM json_each(?))"
 # Temporary VMs and those that are being deleted count for no rule. A clone counts where it is going to be.
 _MEMBERS: Final = f"""SELECT *, iif(node = present OR is_clone, '', present) AS source,
-  ifnull((SELECT min(r.node) FROM {NODES} r WHERE r.vm = v.id AND r.node <> v.node), '') AS standby,
-  EXISTS (SELECT 1 FROM {NODES} r WHERE r.vm = v.id)
-    AND NOT EXISTS (SELECT 1 FROM ({SHARED_VMS}) s WHERE s.vm = v.id) AS is_replicated
+  ifnull((SELECT min(r.node) FROM {NODES} r WHERE r.vm = v.id AND r.node <> v.node), '') AS standby
 FROM (SELECT vm.id, vm.name, vm.memory_bytes, vm.node AS present, coalesce(m.target, c.target, vm.node) AS node,
     c.vm IS NOT NULL AS is_clone
   FROM vm LEFT JOIN vm_migration m ON m.vm = vm.id LEFT JOIN clone_target c ON c.vm = vm.id
@@ -85,6 +84,8 @@ def book_with(db: Database, rules: Collection[Rule], new: str = "") -> RuleBook:
         return RuleBook()
     rows = db.all(_MEMBERS, (encode_list(vm for rule in rules for vm in rule.vms),))
     members = {each.id: each for each in msgspec.convert(rows, list[Member], strict=False)}
+    for vm, reach in reach_of(db, members).items():
+        members[vm] = msgspec.structs.replace(members[vm], reach=reach)
     if new:
         members[new] = Member(id=new, name="")
     closed = frozenset([*nodes.unschedulable_nodes(db), *db.column("SELECT node FROM node_away ORDER BY node")])

@@ -27,6 +27,7 @@ _BY_PACKAGES: Final[dict[str, Steps]] = {
     "qemu* libvirt* python3-libvirt seabios* seavgabios* ipxe*": ALL_STEPS - _LINKS,
     "*drbd*": _REPLICAS,
     "lvm2* device-mapper* xfsprogs e2fsprogs nfs-utils ceph* librados* librbd*": _STORAGE,
+    "iscsi-initiator-utils* sg3_utils*": _STORAGE,
     "NetworkManager* firewalld* nftables iptables* iproute* dnsmasq wireguard*": _NETWORK,
     "edk2* swtpm* libtpms": frozenset({"uefi"}),
     "restic rclone libnbd nbdkit* openssh* ca-certificates": _BACKUPS,
@@ -34,6 +35,7 @@ _BY_PACKAGES: Final[dict[str, Steps]] = {
     # Debian's names, where they differ.
     "linux-image-* firmware-* *-microcode libc6 udev apparmor* libapparmor*": ALL_STEPS,
     "dmsetup dmeventd libdevmapper* thin-provisioning-tools nfs-common": _STORAGE,
+    "open-iscsi libopeniscsiusr multipath-tools* libmpath* sg3-utils* libsgutils*": _STORAGE,
     "network-manager ifupdown* bridge-utils ufw libnftables* libnftnl* dnsmasq-base": _NETWORK,
     "ovmf* libtpms0": frozenset({"uefi"}),
     "libnbd0 libnbd-bin": _BACKUPS,

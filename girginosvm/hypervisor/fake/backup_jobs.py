@@ -16,6 +16,7 @@ import msgspec
 from girginosvm.core.backup.exports import ObservedExport, bitmap_prefix
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import format_of
+from girginosvm.hypervisor.fake.lun.link import LunLink
 from girginosvm.hypervisor.fake.shared_storage.sections import shared_pool_of
 from girginosvm.hypervisor.fake.state import FakeHostState
 
@@ -59,7 +60,16 @@ class BackupJobs:
             with self._state.edit("exports") as exports:
                 if vm in exports:
                     exports[vm]["is_intact"] = False
-            shutil.rmtree(self.directory(vm), ignore_errors=True)
+            self.end_server(vm)
+
+    def open_in_server(self, vm: str, paths: Collection[str]) -> None:
+        """Let qemu-nbd hold those disks of an export that are on a LUN."""
+        LunLink(self._state).open_disks(f"export {vm}", paths, is_guest=False)
+
+    def end_server(self, vm: str) -> None:
+        """Remove the files of an export, and close its disks."""
+        shutil.rmtree(self.directory(vm), ignore_errors=True)
+        LunLink(self._state).close_disks(f"export {vm}")
 
     def keep_bitmaps(self, vm: str, paths: Collection[str]) -> None:
         """Drop the bitmaps of all disks but those that QEMU still has open."""

@@ -20,9 +20,10 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.pools import FakePlaces, is_hidden, require_visible
-from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, is_on_lun, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.volumes import SharedVolumes
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.lun.volumes import LunVolumes
 from girginosvm.hypervisor.storage.known_pools import KnownPools
 
 _CAPACITY = 1000 * GIB
@@ -49,7 +50,14 @@ class FakeVolumes:
         self._known = KnownPools(self._places)
         self._shared = SharedVolumes(state)
 
+    @property
+    def _on_luns(self) -> LunVolumes:
+        return self._shared.pools.lun_pools.volumes
+
     async def _require(self, path: str) -> None:
+        if is_on_lun(path):
+            await self._on_luns.require_pool(path)
+            return
         await (self._shared.pools.require(path) if shared_pool_of(path) else self._known.require(path))
 
     async def ensure_pool(self, path: str, history: PoolHistory | None = None) -> None:
@@ -63,6 +71,8 @@ class FakeVolumes:
 
     async def facts(self, path: str) -> PoolFacts:
         await self._state.apply_faults("volumes.facts")
+        if is_on_lun(path):
+            return await self._on_luns.facts(path)
         is_lvm = bool(lvm_names(path)[0])
         try:
             await self._require(path)
@@ -86,6 +96,8 @@ class FakeVolumes:
 
     async def observe(self, path: str, only: Collection[str] | None = None) -> tuple[ObservedVolume, ...]:
         await self._state.apply_faults("volumes.observe")
+        if is_on_lun(path):
+            return await self._on_luns.observe(path, only)
         await self._require(path)
         if shared_pool_of(path):
             return self._shared.observe(path, only)
@@ -110,6 +122,9 @@ class FakeVolumes:
 
     async def ensure(self, spec: VolumeSpec) -> None:
         await self._state.apply_faults("volumes.ensure")
+        if is_on_lun(spec.path):
+            await self._on_luns.ensure(spec)
+            return
         await self._require(str(Path(spec.path).parent))
         size_bytes, (group, thin_pool) = spec.size_bytes, lvm_names(spec.pool)
         if is_on_ceph(spec.path) and spec.format != "raw":
@@ -152,24 +167,30 @@ class FakeVolumes:
     async def fill(self, disk: DiskSpec) -> AsyncIterator[DiskSpec]:
         """The worker gets a sparse file. The text at its start becomes the volume's entry in ``contents``."""
         await self._require(str(Path(disk.path).parent))
+        await self._shared.pools.open_disks((disk.path,))
         size_bytes = self._state.section("volumes").get(disk.path)
         if size_bytes is None:
             raise HostError("volume-failed", f"{disk.path}: No such file or directory")
         path = Path(self._state.path).with_name(f"{Path(disk.path).name}.filling")
+        lun, worker = self._shared.pools.lun, f"worker {disk.path}"
         try:
+            lun.open_disks(worker, (disk.path,), is_guest=False)
             with path.open("w+b") as file:
                 file.truncate(size_bytes)
                 yield DiskSpec(str(path), "raw", disk.target)
                 text = _read_text(file.fileno())
         finally:
             path.unlink(missing_ok=True)
+            lun.close_disks(worker)
         await self._state.apply_faults("volumes.fill")
         await self._require(str(Path(disk.path).parent))
-        with self._state.edit("contents") as contents:
-            contents[disk.path] = text
+        self._shared.pools.write_as_program(disk.path, text)
 
     async def remove(self, path: str) -> None:
         await self._state.apply_faults("volumes.remove")
+        if is_on_lun(path):
+            await self._on_luns.remove(path)
+            return
         await self._require(str(Path(path).parent))
         if is_hidden(self._state, path):
             return
@@ -191,6 +212,7 @@ class FakeVolumes:
 
     async def copy(self, source: DiskSpec, target: DiskSpec, size_bytes: int) -> None:
         await self._state.apply_faults("volumes.copy")
+        await self._shared.pools.open_disks((source.path, target.path))
         require_visible(self._state, source.path, target.path)
         self._shared.pools.require_unlocked(source.path, target.path)
         guests = filter(None, (record.get("live") for record in self._state.section("domains").values()))
@@ -201,8 +223,7 @@ class FakeVolumes:
         self._copy_content(source.path, target.path)
 
     def _copy_content(self, source: str, target: str) -> None:
-        with self._state.edit("contents") as contents:
-            contents[target] = contents.get(source, "")
+        self._shared.pools.write_as_program(target, self._state.section("contents").get(source, ""))
 
     async def remove_snapshots(self, path: str) -> None:
         await self._state.apply_faults("volumes.remove_snapshots")
@@ -226,6 +247,8 @@ class FakeVolumes:
 
     async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
         await self._state.apply_faults("volumes.remove_leftovers")
+        if is_on_lun(path):
+            return await self._on_luns.remove_leftovers(path, vms)
         await self._require(path)
         return ()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from typing import Final
 
 import msgspec
@@ -61,6 +60,8 @@ class FakeDiskExports:
             raise HostError("libvirt-refused", "the disk is busy: block device is in use by block job: mirror")
         self._domains.shared_pools.require_now(*(disk.path for disk in wanted))
         self._domains.shared_pools.require_unlocked(*record.in_server)
+        await self._domains.shared_pools.open_disks(record.in_server)
+        self._domains.shared_pools.lun.require_usable(*(disk.path for disk in wanted))
         scratch = spec.scratch_directory
         is_mounted = scratch.startswith("/") and scratch in self._state.section("shared_pools")
         if record.in_guest and not is_mounted and not self._state.section("pools").get(scratch):
@@ -75,6 +76,7 @@ class FakeDiskExports:
             record = msgspec.structs.replace(record, next_lists=next_lists)
         with self._state.edit("exports") as exports:
             exports[spec.vm] = msgspec.to_builtins(record)
+        self._jobs.open_in_server(spec.vm, record.in_server)
         disks = []
         for name, (size_bytes, content) in found.items():
             path = spec.disks[name].path
@@ -129,7 +131,7 @@ class FakeDiskExports:
             self._jobs.carry(vm, self._state.section("bitmaps").get(vm, {}))
         if record.next_lists and succeeded and record.is_intact:
             self._jobs.begin_lists(record)
-        shutil.rmtree(self._jobs.directory(vm), ignore_errors=True)
+        self._jobs.end_server(vm)
         with self._state.edit("exports") as exports:
             exports.pop(vm, None)
         return record.is_intact

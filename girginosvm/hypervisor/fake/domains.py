@@ -187,7 +187,7 @@ class FakeDomains:
         if (live := _require_domain(self._state.section("domains"), vm).live) is None:
             raise HostError("domain-off", "the VM is not running")
         if await self.can_lock_disks():
-            self.shared_pools.open_disks(vm, (disk.path for disk in live.disks))
+            self.shared_pools.open_clients(vm, (disk.path for disk in live.disks))
 
     async def can_lock_disks(self) -> bool:
         """See ``Domains``. A test sets ``is_old`` or ``is_missing`` in the section ``qemu``."""
@@ -201,6 +201,8 @@ class FakeDomains:
         """Start the VM without injected faults. One on Ceph stays paused until its clients are recorded."""
         record = _require_domain(self._state.section("domains"), vm)
         paths = [disk.path for disk in (record.live or record.defined).disks]
+        if record.live is None and may_boot:
+            await self.shared_pools.open_disks(paths)
         if record.power is not PowerState.RUNNING and any(map(is_on_ceph, paths)):
             await self.shared_pools.require(*paths)
             if record.live is None:
@@ -242,7 +244,7 @@ class FakeDomains:
                     raise HostError("libvirt-refused", detail)
                 used = record.live.disks if record.live else ()
                 require_defined_disks(record.defined.name, used, record.defined.disks)
-                self.shared_pools.open_disks(vm, (disk.path for disk in used))
+                self.shared_pools.open_clients(vm, (disk.path for disk in used))
                 record.power, record.reason = PowerState.RUNNING, "unpaused"
             elif not may_boot:
                 raise HostError("domain-off", "the VM is not running")
@@ -252,7 +254,7 @@ class FakeDomains:
                 require_attachable(self._state, record.defined.host_devices)
                 record.defined = _with_reboots(record.defined, reboots)
                 processor = started_processor(self._state, record.defined)
-                self.shared_pools.open_disks(vm, (disk.path for disk in record.defined.disks))
+                self.shared_pools.open_clients(vm, (disk.path for disk in record.defined.disks))
                 record.boot()
                 record.started_s = int(time.time())
                 record.live = msgspec.structs.replace(record.defined, processor=processor)
@@ -280,7 +282,7 @@ class FakeDomains:
     async def power_off(self, vm: str, *, generation: int) -> None:
         """Turn the VM off."""
         await self._state.apply_faults("domains.power_off")
-        if not all(map(is_on_ceph, self.shared_pools.stalled_disks(vm))):  # a writer on NFS outlives SIGKILL
+        if not all(map(is_on_ceph, self.shared_pools.stalled_disks(vm))):  # other writers outlive SIGKILL
             raise not_responding(_decode(self._state.section("domains")[vm]).defined.name)
         self._stop(vm, generation, "destroyed")
 
@@ -405,7 +407,8 @@ class FakeDomains:
         """Let the QEMU of a VM open further disks, and record its clients before the guest gets them."""
         if guest := self.guest(vm):
             new = sorted(set(paths) - {disk.path for disk in guest.disks})
-            self.shared_pools.open_disks(vm, new)
+            await self.shared_pools.open_disks(new)
+            self.shared_pools.open_clients(vm, new)
             await self.shared_pools.admit(vm, new)
 
     def close_unused_disks(self, vm: str) -> None:
@@ -478,7 +481,7 @@ class FakeDomains:
         """Give a stopped VM a paused guest, which has the processor that it was saved with."""
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
-            self.shared_pools.open_disks(vm, (disk.path for disk in record.defined.disks))
+            self.shared_pools.open_clients(vm, (disk.path for disk in record.defined.disks))
             saved = {"processor": processor, "nested": nested} if processor else {}
             record.live = msgspec.structs.replace(record.defined, **saved)
             record.power, record.reason = PowerState.PAUSED, "user"
@@ -499,7 +502,7 @@ class FakeDomains:
         with self._state.edit("domains") as domains:
             live = domain if domain.power in (PowerState.RUNNING, PowerState.PAUSED) else None
             paths = [disk.path for disk in domain.disks if live]
-            self.shared_pools.open_disks(domain.id, paths, locks=domain.power is PowerState.RUNNING)
+            self.shared_pools.open_clients(domain.id, paths, locks=domain.power is PowerState.RUNNING)
             record = _Record(domain, live, domain.reason, domain.power, started_s=int(time.time()) - uptime_s)
             record.needs_reset = live is not None and domain.reason == INTERNAL_ERROR
             domains[domain.id] = msgspec.to_builtins(record)
@@ -522,6 +525,19 @@ class FakeDomains:
             record.pause(reason)
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "suspended")
+
+    def write_as_guest(self, vm: str, path: str, text: str) -> bool:
+        """Let a running guest write to a shared disk, and return whether it has. A failed write pauses it."""
+        try:
+            if _require_domain(self._state.section("domains"), vm).power is not PowerState.RUNNING:
+                return False
+            self.shared_pools.write(vm, path, text)
+        except BlockingIOError:
+            return False
+        except OSError:
+            self.pause(vm, reason="ioerror")
+            return False
+        return True
 
     def eject_disk(self, vm: str, path: str) -> None:
         """Let a guest give a disk up, as "Safely Remove Hardware" does. It has the disk again at its next start."""

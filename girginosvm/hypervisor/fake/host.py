@@ -19,6 +19,7 @@ from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter
+from girginosvm.hypervisor.fake.lun.pools import luns_of
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
 from girginosvm.hypervisor.fake.passthrough import FakePassthrough
@@ -31,6 +32,7 @@ from girginosvm.hypervisor.host_network.fake import FakeHostNetworking
 from girginosvm.hypervisor.host_network.interface import HostNetworking
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
+from girginosvm.hypervisor.lun.interface import Luns
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.passthrough.interface import Passthrough
 from girginosvm.hypervisor.pool_disks.fake import FakePoolDisks
@@ -64,6 +66,7 @@ class FakeHost:
         self.migrations: Migrations = with_failpoints(self._migrations, "migrations")
         self.volumes: Volumes = with_failpoints(FakeVolumes(self.state), "volumes")
         self.shared_pools: SharedPools = with_failpoints(FakeSharedPools(self.state), "shared_pools")
+        self.luns: Luns = luns_of(self.state)
         replicas = FakeReplicas(self.state)
         self.replicas: Replicas = with_failpoints(replicas, "replicas")
         leases = HostLeases(LeaseFiles(path.with_name(LEASE_DIRECTORY)), FakeFrameFilter(self.state, SystemClock()))

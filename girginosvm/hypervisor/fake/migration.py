@@ -24,6 +24,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.guest_state import Guest
 from girginosvm.hypervisor.fake.pools import require_visible
 from girginosvm.hypervisor.fake.processors import require_runnable
+from girginosvm.hypervisor.fake.shared_storage.link import StorageLink
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _SAVED_MEMORY: Final = ("saved_processors", "saved_guests")
@@ -88,12 +89,14 @@ class FakeMigrations:
     ) -> None:
         """See ``Migrations``."""
         await self._state.apply_faults("migrations.send")
+        await self._domains.shared_pools.open_disks([disk.path for disk in files.disks])
         _send_disks(self._state, files, writer)
         on_progress(100)
 
     async def receive_stopped(self, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
         """See ``Migrations``."""
         await self._state.apply_faults("migrations.receive")
+        await self._domains.shared_pools.open_disks([disk.path for disk in files.disks])
         await _receive_disks(self._state, files, reader)
 
     async def copy_disks(self, spec: DiskCopySpec) -> None:
@@ -112,6 +115,7 @@ class FakeMigrations:
             self._running.pop(vm, None)
 
     async def _copy_disks(self, spec: DiskCopySpec) -> None:
+        await self._domains.shared_pools.open_disks([*spec.disks, *(disk.path for disk in spec.disks.values())])
         detached = self._detached_paths(spec)
         used = self._require_disks_to_copy(spec, detached)
         volumes = self._state.section("volumes")
@@ -267,8 +271,7 @@ async def _receive_disks(state: FakeHostState, files: SnapshotFiles, reader: asy
     for path, disk in zip(_existing_paths(state, files), disks, strict=True):
         if disk.format != _format_on_link(files, path):
             raise HostError("disk-copy-failed", f"{path} has arrived in another format")
-        with state.edit("contents") as contents:
-            contents[path] = disk.content
+        StorageLink(state).write_as_program(path, disk.content)
         with state.edit("snapshots") as snapshots:
             for name, content in disk.snapshots.items():
                 snapshots.setdefault(name, {})[path] = content

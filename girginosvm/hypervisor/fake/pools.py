@@ -20,8 +20,10 @@ def is_hidden(state: FakeHostState, disk: str) -> bool:
 
 
 def require_visible(state: FakeHostState, *disks: str) -> None:
-    """Fail as a program does that opens one of the disks while its pool is not mounted."""
-    StorageLink(state).require_now(*disks)
+    """Fail as a program does that opens one of the disks while its pool is not mounted, or its volume is inactive."""
+    link = StorageLink(state)
+    link.require_now(*disks)
+    link.lun.require_usable(*disks)
     if hidden := [disk for disk in disks if is_hidden(state, disk)]:
         raise HostError("program-failed", f"Could not open '{hidden[0]}': No such file or directory")
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -22,6 +22,10 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import DATA_DIRECTORY
 from girginosvm.core.storage.shared import RecordClients
 from girginosvm.hypervisor.fake.shared_storage.sections import SHARED_SECTIONS, joined_section
+
+if TYPE_CHECKING:
+    from girginosvm.hypervisor.lun.interface import Luns
+    from girginosvm.hypervisor.lun.pools import LunPools
 
 Sections = dict[str, Any]
 _DECODER: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
@@ -37,6 +41,8 @@ class AgentMemory(msgspec.Struct):
 
     recorder: RecordClients | None = None
     ceph_clients: dict[str, str] = {}  # the address of the pool's process, once it is recorded
+    luns: Luns | None = None  # a simulation can name a slower driver
+    lun_pools: LunPools | None = None
 
 
 class FakeHostState:
@@ -52,7 +58,7 @@ class FakeHostState:
 
     @cached_property
     def storage(self) -> FakeHostState:
-        """Return the state of Ceph and NFS. Nodes whose roots are in one directory share it."""
+        """Return the state of Ceph, NFS and LUNs. Nodes whose roots are in one directory share it."""
         directory = str(self.path.absolute().parent)
         root = directory.removesuffix(DATA_DIRECTORY)
         place = Path(directory) if root in ("", directory) else Path(root).parent

@@ -23,7 +23,7 @@ from girginosvm.hypervisor.fake.guest_state import Guest
 from girginosvm.hypervisor.fake.pools import require_visible
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.replicas import require_primary
-from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, is_on_lun
 from girginosvm.hypervisor.fake.shared_storage.volumes import SharedVolumes
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.host_counters import read_host_counters
@@ -55,6 +55,9 @@ class FakeDevices:
         if disk.path.startswith("/dev/drbd"):
             with self._state.edit("device_sizes") as sizes:
                 sizes[disk.path] = size_bytes
+            return
+        if is_on_lun(disk.path):
+            await self._domains.shared_pools.grow_volume(disk.path, size_bytes)
             return
         require_visible(self._state, disk.path)
         if not self._domains.has_guest(vm):
@@ -152,6 +155,7 @@ class FakeSnapshots:
         await self._state.apply_faults("snapshots.revert")
         await self._begin_change(spec)
         self._domains.require_responding(spec.vm)
+        await self._shared.pools.open_disks([disk.path for disk in spec.disks])
         require_visible(self._state, *(disk.path for disk in spec.disks))
         snapshot = {disk.path: self._read(spec.volumes.get(disk.path, disk), spec.id) for disk in spec.disks}
         if missing := [path for path, content in snapshot.items() if content is None]:
@@ -196,6 +200,7 @@ class FakeSnapshots:
         if stored is not None and not self._domains.has_guest(spec.vm):
             processor, nested, guest = msgspec.convert(stored, tuple[GuestProcessor | None, bool | None, Guest])
             await self._shared.pools.require(*(disk.path for disk in spec.disks if is_on_ceph(disk.path)))
+            await self._shared.pools.open_disks([disk.path for disk in spec.disks])
             require_primary(self._state, spec.vm, (disk.path for disk in spec.disks))
             self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
             require_runnable(self._state, processor)
@@ -217,8 +222,7 @@ class FakeSnapshots:
         return content
 
     def _write(self, path: str, content: str) -> None:
-        with self._state.edit("contents") as contents:
-            contents[path] = content
+        self._shared.pools.write_as_program(path, content)
 
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
@@ -238,6 +242,7 @@ class FakeSnapshots:
     async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec, volume: VolumeSpec | None = None) -> None:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.export")
+        await self._shared.pools.open_disks((source.path, target.path))
         require_visible(self._state, source.path, target.path)
         content = (
             self._read(volume or source, snapshot) if snapshot else self._state.section("contents").get(source.path, "")

@@ -17,6 +17,7 @@ from girginosvm.core.host.probes import ProbePath
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_lun
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.trial.interface import (
     WITH_TPM,
@@ -62,7 +63,10 @@ class FakeTrials:
         return self._replicas.read(vm) if path.startswith(_DRBD) else self._state.section("contents").get(path, "")
 
     def _write(self, vm: str, path: str, text: str) -> None:
-        _write(self._state, vm, path, text)
+        if not is_on_lun(path):
+            _write(self._state, vm, path, text)
+        elif not self._domains.write_as_guest(vm, path, text):
+            raise HostError("console-missing", "the guest does not answer on its serial port")
 
     async def is_echoed(self, probe: FrameProbe) -> bool:
         """A fake host carries no frames, so it knows only what its own bridge lacks."""

@@ -38,6 +38,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter, fake_guests
+from girginosvm.hypervisor.fake.lun.driver import FakeLuns
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
@@ -80,6 +81,7 @@ READS += (
     "up_names",
     "confirm_agent",
 )
+READS += ("survey", "find", "abilities", "read_reservation", "gate", "read_group", "active_volumes")
 COMMIT_TIMEOUT_S = 3
 WRITEBACK_S = 30  # after which the kernel has written a commit of the database to the disk
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
@@ -269,6 +271,7 @@ class SimulatedNode:
         self.shared_pools.restart_agent()
         drivers = {
             "shared_pools": self.shared_pools,
+            "luns": FakeLuns(self.state),
             "domains": self.domains,
             "firmware": FakeFirmwareStates(self.state, self.domains),
             "replicas": self.replicas,
@@ -288,6 +291,7 @@ class SimulatedNode:
             neighbours=_CheckedNeighbours(self),
             facts=FakeFacts(self.state),
         )
+        self.state.agent.luns = host.luns
         self._controllers = controllers = ControllerManager(self._log)
         seen = seen_entry.SeenEntry(self._seen_path, self.id, self._read, self._log)
         self.context = context = NodeContext(

@@ -18,6 +18,7 @@ from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
+from girginosvm.hypervisor.fake.lun.pools import luns_of
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
 from girginosvm.hypervisor.fake.passthrough import FakePassthrough
@@ -63,6 +64,7 @@ class Host:
     def open_for_agent(self):
         """Replace the drivers that keep something in the agent's memory."""
         self.shared_pools.restart_agent()
+        self.luns = luns_of(self.state)
         self.migrations = drivers.Migrations(self, self._world.find_host)
         self.leases = HostLeases(self.lease_files, self.frame_filter)
 

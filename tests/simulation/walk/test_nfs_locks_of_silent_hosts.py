@@ -51,7 +51,7 @@ def test_survey_spares_guests_whose_silent_host_also_locks_a_disk_of_no_vm():
         _, other, path = await create_vm_beside_surveyor(run)
         with run.world.storage.edit("volumes") as volumes:
             volumes[orphan := path.replace(".qcow2", "-old.qcow2")] = volumes[path]
-        other.host.shared_pools.open_disks("backup", [orphan])
+        other.host.shared_pools.open_clients("backup", [orphan])
         await run.do("cut_storage", node=other.name, seconds=200)
         assert not has_lost_locks(run)
 

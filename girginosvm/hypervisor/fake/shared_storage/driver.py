@@ -7,18 +7,22 @@ from collections.abc import Collection
 from typing import Final
 
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.storage.lun import LunLog
 from girginosvm.core.storage.shared import (
     CephSettings,
     DiskClient,
+    LunSettings,
     RecordClients,
     SharedPoolSpec,
     SharedPoolState,
     key_not_stored,
 )
+from girginosvm.hypervisor.fake.lun.pools import lun_pools_of
 from girginosvm.hypervisor.fake.shared_storage.link import StorageLink, no_answer, require_right
-from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, is_on_lun, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.servers import FENCE_S, Servers
 from girginosvm.hypervisor.fake.state import AgentMemory
+from girginosvm.hypervisor.lun.pools import LunPools
 from girginosvm.hypervisor.shared_storage.ceph import causes
 
 _MONITOR_COMMIT_S: Final = 0.7
@@ -28,9 +32,17 @@ _TRIAL: Final = "trial"
 class FakeSharedPools(StorageLink):
     """The interface ``SharedPools``. The storage's section ``notes`` has the notes by Ceph's pool or by the export."""
 
+    @property
+    def lun_pools(self) -> LunPools:
+        """The driver for pools on LUNs, which is that of a real host."""
+        return lun_pools_of(self._state)
+
     async def connect(self, spec: SharedPoolSpec) -> None:
         """See ``SharedPools``."""
         await self._state.apply_faults("shared_pools.connect")
+        if isinstance(spec.settings, LunSettings):
+            await self.lun_pools.connect(spec)
+            return
         place = spec.settings.pool if isinstance(spec.settings, CephSettings) else spec.settings.export
         with self.edit() as servers:
             servers.places[spec.path] = place
@@ -50,6 +62,8 @@ class FakeSharedPools(StorageLink):
     async def disconnect(self, path: str) -> None:
         """See ``SharedPools``."""
         await self._state.apply_faults("shared_pools.disconnect")
+        if is_on_lun(path):
+            await self.lun_pools.disconnect(path)
         if path not in self._state.section("shared_pools"):
             return
         own = (each for each in self.servers().clients.values() if each.host == self.address and not each.has_ended)
@@ -63,10 +77,13 @@ class FakeSharedPools(StorageLink):
 
     async def connected(self) -> tuple[str, ...]:
         """See ``SharedPools``."""
-        return tuple(sorted(self._state.section("shared_pools")))
+        return tuple(sorted((*self._state.section("shared_pools"), *self._state.section("lun_pools"))))
 
     async def probe(self, path: str) -> SharedPoolState:
         """See ``SharedPools``."""
+        if is_on_lun(path):
+            await self._state.apply_faults("shared_pools.probe")
+            return await self.lun_pools.probe(path)
         servers = await self._ask("probe", path)
         is_full = servers.is_in(path, servers.full)
         if not is_on_ceph(path):
@@ -88,15 +105,24 @@ class FakeSharedPools(StorageLink):
 
     async def serves_data(self, path: str) -> bool:
         """See ``SharedPools``."""
+        if is_on_lun(path):
+            return await self.lun_pools.serves_data(path)
         return self.is_connected(path) and self.servers().serves(self.address, path)
 
     async def read_notes(self, path: str) -> dict[str, str]:
         """See ``SharedPools``."""
+        if is_on_lun(path):
+            await self._state.apply_faults("shared_pools.read_notes")
+            return await self.lun_pools.read_notes(path)
         await self._ask("read_notes", path)
         return dict(self._state.storage.section("notes").get(self._state.section("shared_pools")[path]["place"], {}))
 
     async def write_note(self, path: str, name: str, text: str | None) -> None:
         """See ``SharedPools``."""
+        if is_on_lun(path):
+            await self._state.apply_faults("shared_pools.write_note")
+            await self.lun_pools.write_note(path, name, text)
+            return
         await self._ask("write_note", path)
         if not name.replace("-", "").isalnum():
             raise ValueError(f"{name!r} cannot be the name of a note")
@@ -109,6 +135,23 @@ class FakeSharedPools(StorageLink):
     def set_recorder(self, record: RecordClients) -> None:
         """See ``SharedPools``."""
         self._state.agent.recorder = record
+
+    def set_lun_log(self, log: LunLog) -> None:
+        """See ``SharedPools``."""
+        self.lun_pools.set_log(log)
+
+    async def open_disks(self, paths: Collection[str]) -> None:
+        """See ``SharedPools``."""
+        if any(map(is_on_lun, paths)):
+            await self.lun_pools.open_disks(paths)
+
+    async def grow_volume(self, path: str, size_bytes: int) -> None:
+        """See ``SharedPools``."""
+        await self.lun_pools.volumes.grow(path, size_bytes)
+
+    async def grow_pool(self, path: str) -> None:
+        """See ``SharedPools``."""
+        await self.lun_pools.volumes.grow_pool(path)
 
     async def admit(self, vm: str, disks: Collection[str]) -> None:
         """See ``SharedPools``. As on a real host, a client is known only by its disk and by the address of its host."""
@@ -145,6 +188,8 @@ class FakeSharedPools(StorageLink):
 
     async def clients(self, disk: str) -> tuple[DiskClient, ...]:
         """See ``SharedPools``."""
+        if is_on_lun(disk):
+            return ()
         servers = await self._ask("clients", disk)
         disk = self.stored_name(disk)
         owner = servers.locks.get(disk, "")
@@ -202,13 +247,15 @@ class FakeSharedPools(StorageLink):
 
     async def is_locked(self, disk: str) -> bool:
         """See ``SharedPools``."""
+        if is_on_lun(disk):
+            return False
         await self._ask("is_locked", disk)
         return self.test_locks(self.stored_name(disk))
 
     async def open_trial(self, disk: str) -> str:
         """See ``SharedPools``."""
         await self._ask("open_trial", disk)
-        self.open_disks(_TRIAL, (disk,))
+        self.open_clients(_TRIAL, (disk,))
         return self.servers().opened_by(self.address, _TRIAL)[disk] if is_on_ceph(disk) else ""
 
     async def write_trial(self, disk: str) -> bool:
@@ -256,7 +303,7 @@ def _require_access(servers: Servers, spec: SharedPoolSpec) -> None:
         require_right(servers, settings, settings.pool)
         if settings.fsid not in ("", servers.fsid):
             raise HostError("pool-unsuitable", f"the monitors belong to another Ceph cluster, {servers.fsid}")
-    elif settings.server in servers.unreachable:
+    elif not isinstance(settings, LunSettings) and settings.server in servers.unreachable:
         raise no_answer(spec.path)
     if place in servers.missing:
         raise HostError("pool-unsuitable", f"{place}: No such file or directory")

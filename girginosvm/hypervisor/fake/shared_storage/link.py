@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -11,8 +12,10 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.storage.lun import wwid_of
 from girginosvm.core.storage.shared import CephSettings, cannot_open_in_full_pool
-from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
+from girginosvm.hypervisor.fake.lun.link import LunLink
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, is_on_lun, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.servers import Servers
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.shared_storage.ceph import causes
@@ -38,6 +41,7 @@ class StorageLink:
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
+        self.lun = LunLink(state)
 
     @property
     def address(self) -> str:
@@ -64,7 +68,7 @@ class StorageLink:
 
     def is_connected(self, pool: str) -> bool:
         """Return whether a pool is set up. That outlives the agent, but not a boot."""
-        return pool in self._state.section("shared_pools")
+        return pool in self._state.section("lun_pools" if is_on_lun(pool) else "shared_pools")
 
     def require_now(self, *paths: str) -> None:
         """Raise HostError ``pool-unavailable`` unless the shared pools among those of these paths answer."""
@@ -87,6 +91,8 @@ class StorageLink:
         await asyncio.sleep(seconds if self._state.storage.has_virtual_time else 0)
 
     def _answers(self, pool: str) -> bool:
+        if is_on_lun(pool):
+            return self.lun.has_path(wwid_of(pool))
         servers = self.servers()
         return servers.serves(self.address, pool) and not (is_on_ceph(pool) and servers.monitors_are_down)
 
@@ -119,18 +125,25 @@ class StorageLink:
     def require_unlocked(self, *paths: str) -> None:
         """Fail as ``qemu-img`` does for a disk on NFS that a QEMU has locked."""
         for path in paths:
-            if shared_pool_of(path) and not is_on_ceph(path) and self.test_locks(path) and path in self.servers().locks:
+            if (
+                shared_pool_of(path)
+                and not is_on_ceph(path)
+                and not is_on_lun(path)
+                and self.test_locks(path)
+                and path in self.servers().locks
+            ):
                 raise HostError("program-failed", f'Could not open {path}: Failed to get "write" lock')
 
-    def open_disks(self, owner: str, paths: Iterable[str], *, locks: bool = True) -> None:
+    def open_clients(self, owner: str, paths: Iterable[str], *, locks: bool = True) -> None:
         """Give a process a client for each shared disk that it has not opened. An arriving guest ``locks`` later."""
         disks = [path for path in paths if shared_pool_of(path)]
         if not disks:
             return
         self.require_now(*disks)
+        self.lun.open_disks(owner, disks)
         with self.edit() as servers:
             opened = servers.opened_by(self.address, owner)
-            for disk in disks:
+            for disk in itertools.filterfalse(is_on_lun, disks):
                 if disk not in opened and disk not in self._state.section("volumes"):
                     raise HostError("libvirt-refused", f"Could not open '{disk}': No such file or directory")
                 if disk not in opened and is_on_ceph(disk) and servers.is_in(disk, servers.full):
@@ -144,20 +157,36 @@ class StorageLink:
         if not self._state.section("storage_link"):
             return []
         servers = self.servers()
-        return [disk for disk in servers.opened_by(self.address, owner) if not servers.serves(self.address, disk)]
+        stalled = [disk for disk in servers.opened_by(self.address, owner) if not servers.serves(self.address, disk)]
+        return stalled + self.lun.stalled_disks(owner)
 
     def close_disks(self, owner: str, *, keep: Iterable[str] = (), is_clean: bool = True) -> None:
         """End the clients of a process."""
         if self._state.section("storage_link"):
+            kept = set(keep)
+            self.lun.close_disks(owner, keep=kept)
             with self.edit() as servers:
                 opened = servers.opened_by(self.address, owner)
-                for disk in sorted(opened.keys() - set(keep)):
+                for disk in sorted(opened.keys() - kept):
                     servers.close(opened[disk], is_clean=is_clean)
 
     def write(self, owner: str, disk: str, content: str) -> None:
         """Write as a guest does. Raises BlockingIOError while it waits, and another OSError if it is refused."""
+        if is_on_lun(disk):
+            if self._state.section("domains").get(owner, {}).get("is_hung"):
+                raise BlockingIOError
+            self.lun.write(owner, disk, content)
+            return
         with self.edit() as servers:
             servers.accept_write(servers.opened_by(self.address, owner)[disk])
+        with self._state.edit("contents") as contents:
+            contents[disk] = content
+
+    def write_as_program(self, disk: str, content: str) -> None:
+        """Write to any disk as a copy does. Raises HostError if a LUN does not take that."""
+        if is_on_lun(disk):
+            self.lun.write_once(disk, content)
+            return
         with self._state.edit("contents") as contents:
             contents[disk] = content
 
@@ -177,6 +206,7 @@ class StorageLink:
                 servers.cut_since_s.setdefault(self.address, servers.now_s)
             else:
                 servers.cut_since_s.pop(self.address, None)
+        self.lun.advance()
 
     def lose_power(self) -> None:
         """End all clients and mounts without a word to the storage. Call it before the guests are killed."""
@@ -186,6 +216,8 @@ class StorageLink:
             servers.off_since_s.setdefault(self.address, servers.now_s)
             for address in [address for address, client in servers.clients.items() if client.host == self.address]:
                 servers.close(address, is_clean=False)
-        with self._state.edit("shared_pools") as pools:
-            pools.clear()
+        self.lun.lose_power()
+        for name in ("shared_pools", "lun_pools"):
+            with self._state.edit(name) as pools:
+                pools.clear()
         self._state.agent.ceph_clients.clear()

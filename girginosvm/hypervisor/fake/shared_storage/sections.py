@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, MutableMapping
 from typing import Any, Final, cast
 
+from girginosvm.core.storage.lun import LUN_PREFIX
 from girginosvm.core.storage.shared import NFS_DIRECTORY, RBD_PREFIX
 
 SHARED_SECTIONS: Final = frozenset({"volumes", "contents", "allocated", "bases", "overlays", "snapshots"})
@@ -15,9 +16,14 @@ def is_on_ceph(path: str) -> bool:
     return path.startswith(RBD_PREFIX)
 
 
+def is_on_lun(path: str) -> bool:
+    """Return whether a pool or a disk is on a LUN."""
+    return path.startswith(LUN_PREFIX)
+
+
 def shared_pool_of(path: str) -> str:
     """Return the shared pool that has this path or contains it, or an empty text."""
-    for prefix in (RBD_PREFIX, f"{NFS_DIRECTORY}/"):
+    for prefix in (RBD_PREFIX, f"{NFS_DIRECTORY}/", LUN_PREFIX):
         if path.startswith(prefix):
             return prefix + path.removeprefix(prefix).partition("/")[0]
     return ""

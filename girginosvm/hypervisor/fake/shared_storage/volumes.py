@@ -10,7 +10,7 @@ from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
 from girginosvm.hypervisor.fake.shared_storage.link import no_answer
-from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, is_on_lun, shared_pool_of
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 
@@ -43,7 +43,7 @@ class SharedVolumes:
 
     async def begin_change(self, paths: Iterable[str], *, needs_space: bool = True) -> None:
         """Wait until this host may change these disks. Ceph lets it do so also below a guest of another host."""
-        disks = [path for path in paths if shared_pool_of(path)]
+        disks = [path for path in paths if shared_pool_of(path) and not is_on_lun(path)]
         await self.pools.admit_own(*disks)
         for disk in disks:
             self.pools.require_writable(disk, needs_space=needs_space)

@@ -141,6 +141,11 @@ def _describe(network: Network | ImportedNetwork) -> str:
     return f"{' '.join(filter(None, parts))} on {network.bridge}"
 
 
+@since(level=5, before=lambda _: False)
+def _can_have_luns(db: Reader | Tx) -> bool:
+    return True
+
+
 def find_pool_conflict(db: Reader | Tx, pool: ImportedPool) -> str:
     """Return why the cluster cannot take over a pool of a node, or an empty text."""
     shared = {each.name: storage_of(each.settings) for each in shared_pools(db)}
@@ -148,6 +153,8 @@ def find_pool_conflict(db: Reader | Tx, pool: ImportedPool) -> str:
         return f"storage pool {pool.name} is on the same storage as the cluster's pool {other}; it needs the same name"
     if pool.path.startswith(("ceph:", "nfs:")) and not (db.has_table("shared_pool") or isinstance(db, Tx)):
         return f"storage pool {pool.name} is on Ceph or NFS, which needs feature level 4; upgrade the cluster first"
+    if pool.path.startswith("lun:") and not _can_have_luns(db):
+        return f"storage pool {pool.name} is on a LUN, which needs feature level 5; upgrade the cluster first"
     row = db.one("SELECT ifnull(?, path) AS path FROM pool WHERE name = ?", (shared.get(pool.name), pool.name))
     if row is None:
         # From feature level 2 on, pools may share a directory.

@@ -16,6 +16,7 @@ from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.shared_disks.records import has_only_fenced_disks
 from girginosvm.features.vm.passthrough.service import refuse_live_migration
 from girginosvm.features.vm.schedule.attached_actions import Depth
+from girginosvm.features.vm.snapshot.commands import supports_snapshots
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
@@ -28,7 +29,11 @@ def require_prepared(tx: Tx, vm: Vm, depth: Depth) -> None:
     is_shared = has_only_fenced_disks(tx, vm.id)
     if is_shared and depth == "compare":
         detail = phrase("VM {name} has no copies to compare: all nodes use the same disks", name=vm.name)
-        raise Conflict("drill-failed", detail, hint=f"girginosvm ha drill --run {vm.name} --depth boot")
+        instead = "boot" if supports_snapshots(tx, vm.id) else "switch"
+        raise Conflict("drill-failed", detail, hint=f"girginosvm ha drill --run {vm.name} --depth {instead}")
+    if is_shared and depth == "boot" and not supports_snapshots(tx, vm.id):
+        detail = phrase("VM {name} cannot have a trial boot: its storage pool has no snapshots", name=vm.name)
+        raise Conflict("drill-failed", detail, hint=f"girginosvm ha drill --run {vm.name} --depth switch")
     if not fences.can_fail_over(tx, vm.id):
         detail = (
             phrase("VM {name} is not prepared for a failover", name=vm.name)

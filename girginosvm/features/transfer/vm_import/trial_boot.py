@@ -42,6 +42,7 @@ async def add_boot_entry(work: TaskContext) -> TaskResult:
     if work.vm.firmware != "uefi" or work.node.settings.fake_host:
         return {}
     disks = {disk.number: TargetDisk(disk.path, disk.format) for disk in work.vm.disks}
+    await work.node.host.shared_pools.open_disks([disk.path for disk in disks.values()])
     loader = await work.node.workers.run(FindLoader(tuple(disks[n] for n in work.vm.options.boot_disks or (0,))))
     if loader not in ("", DEFAULT_LOADER):
         await work.reload()

@@ -255,6 +255,8 @@ class Arrival:
                 await self._step_executor.run(vm, plans.EnsureVolume(vm.disk(disk.number)))
             elif disk.is_shared:
                 await self._require_volume(vm, vm.disk(disk.number))
+        if not row.is_offline:
+            await context.host.shared_pools.open_disks([disk.path for disk in vm.disks])
         await self._step_executor.run(vm, plans.EnsureSeed())
         port = await self._listen(vm, await self._create_former_files(vm), listeners)
         self._prepared, root = vm, str(context.settings.root)

@@ -55,6 +55,11 @@ def supports_snapshots(db: Database, vm: str) -> bool:
 def _require_suitable_disks(tx: Tx, vm: Vm) -> None:
     if not supports_snapshots(tx, vm.id):
         detail = phrase("VM {vm} cannot have snapshots: a disk is on LVM, but in no thin pool", vm=vm.name)
+        for pool in (storage.get_pool(tx, disk.pool) for disk in disks_of(tx, vm.id) if disk.is_shared):
+            if pool.kind.snapshots == "none":
+                detail = phrase(
+                    "VM {vm} cannot have snapshots: storage pool {pool} has none", vm=vm.name, pool=pool.name
+                )
         raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm migrate {vm.name} --pool POOL")
 
 

@@ -112,6 +112,7 @@ class GuestAccess:
 
     async def _try(self, order: GuestOrder) -> GuestNetwork | Problem:
         try:
+            await self._node.host.shared_pools.open_disks([disk.path for disk in order.targets])
             self._prepare()
             if self._job is None:
                 return await self._node.workers.run(FinishGuest(order.targets, str(self._scratch)))

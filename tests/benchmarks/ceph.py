@@ -22,10 +22,11 @@ from tests.benchmarks import failover, migration
 from tests.benchmarks.migration import PLAIN, PLAIN_ADDRESS, RUNS, longest_gap_ms, seconds_of
 from tests.benchmarks.result_table import format_range, print_row, ratio
 from tests.support.lab.ceph import POOL, USER, in_network_of
-from tests.support.lab.ceph_cluster import CephCluster, CephVm
+from tests.support.lab.ceph_cluster import CephCluster
 from tests.support.lab.counting_vm import seconds_after
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
+from tests.support.lab.shared_pool_cluster import SharedVm
 from tests.support.lab.warm_standbys import has_warm_standby
 
 FAILOVERS = int(os.environ.get("FAILOVERS", "20"))
@@ -45,7 +46,7 @@ def _measure_in_target_system() -> None:
         _measure_migrations(cluster)
         for host in cluster.hosts.values():
             host.spawn("virsh", "event", "--loop", "--timestamp", "--event", "lifecycle", log=failover.EVENTS_LOG)
-        vm = CephVm(cluster)
+        vm = SharedVm(cluster)
         for interval_s in INTERVALS_S:
             cluster.ceph.set_propose_interval(interval_s)
             runs = [_fail_over(vm) for _ in range(FAILOVERS)]
@@ -122,7 +123,7 @@ def _measure_creations(cluster: CephCluster, image: str) -> None:
     _compare(f"new VM from an image on Ceph, {RUNS} runs", ours_ms, "RBD clone, virt-install", plain_ms)
 
 
-def _fail_over(vm: CephVm) -> dict[str, float]:
+def _fail_over(vm: SharedVm) -> dict[str, float]:
     """The old guest still reaches Ceph, and writes until it is fenced."""
     cluster, (old, standby) = vm.cluster, vm.wait_until_protected()
     cluster.failed = old

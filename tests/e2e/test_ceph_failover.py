@@ -14,8 +14,9 @@ from collections.abc import Iterable, Iterator
 
 import pytest
 
-from tests.support.lab.ceph_cluster import CephCluster, CephVm
+from tests.support.lab.ceph_cluster import CephCluster
 from tests.support.lab.namespaces import wait_until
+from tests.support.lab.shared_pool_cluster import SharedVm
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
@@ -28,20 +29,8 @@ def send_signal(pids: Iterable[int], number: int) -> None:
             os.kill(pid, number)
 
 
-def wait_until_refused(vm: CephVm, node: str) -> None:
-    """Wait until Ceph has refused the old guest, also after a `virsh resume`."""
-    host = vm.cluster.hosts[node]
-
-    def is_refused() -> bool:
-        return "I/O error" in host.run("virsh", "domstate", "--reason", vm.id).stdout
-
-    wait_until(is_refused, 120, "the error of the old guest")
-    host.run("virsh", "resume", vm.id)
-    wait_until(is_refused, 60, "its next error")
-
-
 @contextlib.contextmanager
-def power_failure(vm: CephVm, node: str) -> Iterator[None]:
+def power_failure(vm: SharedVm, node: str) -> Iterator[None]:
     """The host boots with a database in which it still has the VM."""
     vm.cluster.hosts[node].power_off()
     yield
@@ -50,16 +39,16 @@ def power_failure(vm: CephVm, node: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def isolation_from_nodes(vm: CephVm, node: str) -> Iterator[None]:
+def isolation_from_nodes(vm: SharedVm, node: str) -> Iterator[None]:
     """The old guest keeps writing until the moment of the fence."""
     vm.cluster.switch.partition(node)
     yield
-    wait_until_refused(vm, node)
+    vm.wait_until_refused(node)
     vm.cluster.switch.restore_links()
 
 
 @contextlib.contextmanager
-def isolation_from_all(vm: CephVm, node: str) -> Iterator[None]:
+def isolation_from_all(vm: SharedVm, node: str) -> Iterator[None]:
     switch = vm.cluster.switch
     switch.take_link_down(node)
     with isolation_from_nodes(vm, node):
@@ -68,19 +57,19 @@ def isolation_from_all(vm: CephVm, node: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def stopped_qemu(vm: CephVm, node: str) -> Iterator[None]:
+def stopped_qemu(vm: SharedVm, node: str) -> Iterator[None]:
     """QEMU and girginosvm stand still, while the host's kernel keeps their connections open."""
     qemu, ours = vm.cluster.hosts[node].qemu_pids(), vm.cluster.nodes[node].pids("-m", "girginosvm")
     send_signal((*qemu, *ours), signal.SIGSTOP)
     try:
         yield
         send_signal(qemu, signal.SIGCONT)
-        wait_until_refused(vm, node)
+        vm.wait_until_refused(node)
     finally:
         vm.cluster.nodes[node].resume()
 
 
-def fail_over(vm: CephVm, fault, last_record: int) -> int:
+def fail_over(vm: SharedVm, fault, last_record: int) -> int:
     """Let the VM's host fail and return. Returns the last record that its guest has written."""
     cluster, (old, standby) = vm.cluster, vm.wait_until_protected()
     cluster.failed = old
@@ -103,7 +92,7 @@ def test_guest_keeps_every_record_through_random_failures_of_its_host() -> None:
     choice, kinds = random.Random(1), [power_failure, isolation_from_nodes, isolation_from_all, stopped_qemu]
     faults = [*choice.sample(kinds, len(kinds)), *choice.choices(kinds, k=FAILURES - len(kinds))]
     with CephCluster() as cluster:
-        vm, last_record, failures = CephVm(cluster), 0, dict.fromkeys(cluster.nodes, 0)
+        vm, last_record, failures = SharedVm(cluster), 0, dict.fromkeys(cluster.nodes, 0)
         for number, fault in enumerate(faults, 1):
             node, standby = vm.wait_until_protected()
             if (wanted := min(cluster.other_nodes(node), key=failures.get)) != standby:

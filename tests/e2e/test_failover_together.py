@@ -2,14 +2,15 @@
 
 import pytest
 
-from tests.support.lab.ceph_cluster import CephCluster, CephVm
+from tests.support.lab.ceph_cluster import CephCluster
+from tests.support.lab.shared_pool_cluster import SharedVm
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 
 def test_failover_and_migration_keep_two_guests_together() -> None:
     with CephCluster() as cluster:
-        vms = [CephVm(cluster), CephVm(cluster, name="second", address="")]
+        vms = [SharedVm(cluster), SharedVm(cluster, name="second", address="")]
         assert sorted(vm.wait_until_protected()[1] for vm in vms) == ["h2", "h3"]  # without the rule they would part
         cluster.nodes["h1"]("placement", "rule", "create", "pair", "--vm", "counter,second", "--together")
         cluster.wait_for("/v1/placement-rules/pair", lambda rule: rule["state"] == "holds")

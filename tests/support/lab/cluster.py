@@ -27,12 +27,15 @@ MAX_BOOTING_VMS = 2  # without hardware acceleration, each takes a whole core wh
 class LabCluster(Startable):
     """Hosts named h1, h2, ... With ``keep`` they outlive this process; a later one takes control with ``attach``."""
 
+    switch_kind = Switch
+    node_kind = LabNode
+
     def __init__(self, count: int = 3, state: Path | None = None, *, keep: bool = False) -> None:
         self.state = state or Path(tempfile.mkdtemp(prefix="gvm-cluster-", dir="/var/tmp"))
-        self.switch = Switch(self.state / "switch", keep=keep)
+        self.switch = self.switch_kind(self.state / "switch", keep=keep)
         names = [f"h{number}" for number in range(1, count + 1)]
         self.hosts = {name: LabHost(self.state / name, name=name, keep=keep, switch=self.switch) for name in names}
-        self.nodes = {name: LabNode(host) for name, host in self.hosts.items()}
+        self.nodes = {name: self.node_kind(host) for name, host in self.hosts.items()}
 
     def start(self) -> None:
         """Boot the hosts, without girginosvm."""

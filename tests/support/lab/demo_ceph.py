@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 import time
 
-from tests.support.lab.ceph_cluster import CephCluster, CephVm
+from tests.support.lab.ceph_cluster import CephCluster
 from tests.support.lab.counting_vm import ADDRESS, seconds_after
+from tests.support.lab.shared_pool_cluster import SharedVm
 
 
 def show(cluster: CephCluster, *command: str) -> None:
@@ -18,7 +19,7 @@ def main() -> int:
     with CephCluster() as cluster:
         show(cluster, "storage", "pool", "check", "ceph")
         print("Creating a protected VM on h1, with its disk on Ceph. Its guest writes numbered records.")
-        vm = CephVm(cluster, linux=True)
+        vm = SharedVm(cluster, linux=True)
         began_s = time.time()
         cluster.run(f"/v1/vms/{vm.id}/migrate", target="h3")
         print(f"The running VM has migrated to h3 in {time.time() - began_s:.1f} s. Its disk was not copied.")

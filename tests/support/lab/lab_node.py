@@ -36,6 +36,8 @@ class LabNode:
     Call the object to run a command: ``node("vm", "list")``.
     """
 
+    module = "girginosvm"  # that of its daemons
+
     def __init__(self, host: LabHost) -> None:
         self.host = host
         self._supervisor: subprocess.Popen[bytes] | None = None
@@ -58,7 +60,7 @@ class LabNode:
 
     def launch(self, **variables: str) -> None:
         """Start girginosvm with these environment variables, without waiting."""
-        argv = (sys.executable, "-m", "girginosvm", "agent", "--dev", "--root", str(self.host.root))
+        argv = (sys.executable, "-m", self.module, "agent", "--dev", "--root", str(self.host.root))
         environment = (
             f"PYTHONPATH={CHECKOUT}",
             "PYTHONDONTWRITEBYTECODE=1",
@@ -125,14 +127,14 @@ class LabNode:
 
     def kill_all(self) -> None:
         """Kill all girginosvm processes, also the supervisor. Nothing restarts them before ``start``."""
-        for pid in self.pids("-m", "girginosvm"):
+        for pid in self.pids("-m", self.module):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: not self.pids("-m", "girginosvm"), 10, f"the end of girginosvm on {self.host.name}")
+        wait_until(lambda: not self.pids("-m", self.module), 10, f"the end of girginosvm on {self.host.name}")
 
     def resume(self) -> None:
         """Let girginosvm continue after SIGSTOP, and so nsenter, which has stopped with its child."""
-        for pid in self.pids("-m", "girginosvm"):
+        for pid in self.pids("-m", self.module):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
         if self._supervisor is not None:
@@ -140,5 +142,5 @@ class LabNode:
 
     def kill(self, process: str) -> None:
         """Kill the process ``raft`` or ``agent``. The supervisor restarts it."""
-        for pid in self.pids("-m", "girginosvm", process, "--child-of"):
+        for pid in self.pids("-m", self.module, process, "--child-of"):
             os.kill(pid, signal.SIGKILL)

@@ -10,6 +10,7 @@ import re
 import shutil
 import sys
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import cast
@@ -38,6 +39,7 @@ class Array(UserModeHost):
         self._size_gib = size_gib
         self._has_tas = has_tas
         self._delay_ms = 0
+        self._held = ""
 
     def wait_ready(self) -> None:
         super().wait_ready()
@@ -51,9 +53,28 @@ class Array(UserModeHost):
         self._delay_ms = milliseconds
         self._load_table()
 
-    def waiting_writes(self) -> int:
+    def hold_next_write(self, offset: int, milliseconds: int) -> None:
+        """Return when the array has accepted a write to the 4 KiB with this offset, which will take this long.
+
+        Later writes to that place overtake it, as on an array with several controllers or caches.
+        """
+        first, name = offset // 4096 * 8, f"held{time.monotonic_ns()}"
+        usual = f"delay /dev/ubda {first} 0 /dev/ubda {first} {self._delay_ms}"
+        held = f"delay /dev/ubda {first} 0 /dev/ubda {first} {milliseconds}"
+        self._dmsetup(f"create {name}-usual --table '0 8 {usual}'", f"create {name} --table '0 8 {held}'")
+        switch = f"{first} 8 switch 2 8 0 /dev/mapper/{name} 0 /dev/mapper/{name}-usual 0"
+        self._load_table(self._segment(0, first), switch, self._segment(first + 8, self._size_gib << 21))
+        wait_until(lambda: self.waiting_writes(name), 60, "a write that the array can hold")
+        self._dmsetup(f"message lun {first} set_region_mappings 0:1")
+        self._held = name
+
+    def holds_write(self) -> bool:
+        """Whether the write of ``hold_next_write`` has yet to reach the LUN."""
+        return bool(self._held and self.waiting_writes(self._held))
+
+    def waiting_writes(self, device: str = "lun") -> int:
         """The number of writes that the array has accepted, and that ``delay_writes`` holds back."""
-        return int(self.run("dmsetup", "status", "lun").stdout.split()[4])
+        return int(self.run("dmsetup", "status", device).stdout.split()[4])
 
     def report_aborts(self, has_tas: bool) -> None:
         """Set the bit TAS: whether the array answers the commands that another host has aborted."""
@@ -76,15 +97,27 @@ class Array(UserModeHost):
         registrations = self.run("cat", f"{_TARGET_DEVICE}/pr/res_pr_registered_i_pts").stdout
         return set(re.findall(r"Key: (0x[0-9a-f]{16})", registrations))
 
+    def reserving_initiator(self) -> str:
+        """The name of the host that has made the reservation, or that LIO has given it to."""
+        return re.findall(r"iqn[^,\s]+", self.run("cat", f"{_TARGET_DEVICE}/pr/res_holder").stdout)[0]
+
     def read(self, offset: int, length: int) -> bytes:
         """Read from the LUN, past all hosts and the array."""
         with self.file.open("rb", buffering=0) as file:
             return os.pread(file.fileno(), length, offset)
 
-    def _load_table(self) -> None:
-        target = f"delay /dev/ubda 0 0 /dev/ubda 0 {self._delay_ms}" if self._delay_ms else "linear /dev/ubda 0"
-        table = f"0 {self._size_gib << 21} {target}"
-        self.shell(f"export DM_DISABLE_UDEV=1; dmsetup load lun --table '{table}'; dmsetup resume --nolockfs lun")
+    def _load_table(self, *segments: str) -> None:
+        table = "\n".join(segments or [self._segment(0, self._size_gib << 21)])
+        self._dmsetup(f"load lun <<<'{table}'", "resume --nolockfs lun")
+
+    def _segment(self, first: int, end: int) -> str:
+        disk = f"/dev/ubda {first}"
+        return f"{first} {end - first} " + (
+            f"delay {disk} 0 {disk} {self._delay_ms}" if self._delay_ms else f"linear {disk}"
+        )
+
+    def _dmsetup(self, *commands: str) -> None:
+        self.shell("\n".join(f"DM_DISABLE_UDEV=1 dmsetup {command}" for command in commands))
 
     def _disk_arguments(self) -> tuple[str, ...]:
         self.file.touch()
@@ -137,6 +170,10 @@ class LunHost(UserModeHost):
             return len(re.findall(r"\d+:\d+ A ", self.run("dmsetup", "status", self.map_name).stdout)) == count
 
         wait_until(has_count, 90, f"{count} paths on {self.name}")
+
+    def offset_of(self, path: str) -> int:
+        """Where an active volume begins on the LUN."""
+        return int(self.shell(f"dmsetup table $(readlink -f {path})").split()[4]) * 512
 
     def rescan(self) -> None:
         """Let the host see a new size of the LUN, as an administrator does."""

@@ -1,4 +1,7 @@
-"""Runs the real driver ``Luns`` in a host of the lab, for tests and nodes outside of it. A connection has one call."""
+"""Runs the real driver ``Luns`` in a host of the lab, for tests and nodes outside of it. A connection has one call.
+
+The same process serves the active volumes (``lun_volume_server.py``).
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,7 @@ from typing import Any
 
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.lun.interface import Luns
+from tests.support.lab import lun_volume_server
 from tests.support.lab.lun_client import PORT, encode, receive
 
 
@@ -28,6 +32,8 @@ def driver() -> Luns:
 async def answer(method: str, arguments: tuple[Any, ...], options: dict[str, Any]) -> tuple[str, Any]:
     began = time.monotonic()
     try:
+        if method == "keep_open":
+            return "returned", lun_volume_server.keep_open(*arguments)
         result = "returned", await getattr(driver(), method)(*arguments, **options)
     except HostError as error:
         result = "refused", vars(error)
@@ -53,6 +59,7 @@ async def main(address: str) -> None:
     Path("/run/girginosvm").mkdir(exist_ok=True)
     with contextlib.suppress(Exception):
         driver()
+    lun_volume_server.start(address)
     server = await asyncio.start_server(handle, address, PORT)
     Path("/run/luns.pid").write_text(str(os.getpid()))
     await server.serve_forever()

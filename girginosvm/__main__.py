@@ -47,6 +47,10 @@ def main() -> int:
         from girginosvm.hypervisor.disks import scan
 
         scan.main(words[1:])
+    if command == "__luns":
+        from girginosvm.hypervisor.lun import service as lun_service
+
+        return lun_service.main()
     if command == "__packages":
         from girginosvm.hypervisor.packages import service
 

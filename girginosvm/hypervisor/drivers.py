@@ -29,6 +29,7 @@ from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbySpec
 from girginosvm.hypervisor.encryption.interface import Encryption
 from girginosvm.hypervisor.host_network.interface import HostNetworking
+from girginosvm.hypervisor.lun.interface import Luns
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.passthrough.interface import Passthrough
 from girginosvm.hypervisor.pool_disks.interface import PoolDisks
@@ -295,6 +296,11 @@ class Host(Protocol):
     warm_standbys: WarmStandbys
     trials: Trials
     networking: HostNetworking
+
+    @property
+    def luns(self) -> Luns:
+        """The steps on LUNs. Their code is imported at the first use."""
+        ...
 
     async def close(self) -> None:
         """Close the connections."""

@@ -71,8 +71,8 @@ async def _read_bounded(
     return kept.decode("utf-8", "replace"), truncated
 
 
-async def _write_stdin(process: Process, data: bytes) -> None:
-    if process.stdin is None:
+async def _write_stdin(process: Process, data: bytes | int) -> None:
+    if process.stdin is None or isinstance(data, int):
         return
     try:
         process.stdin.write(data)
@@ -107,7 +107,7 @@ def is_installed(program: str) -> bool:
 async def run(
     *argv: str,
     timeout_s: float = 30,
-    stdin: bytes = b"",
+    stdin: bytes | int = b"",
     max_bytes: int = _MAX_OUTPUT_BYTES,
     on_output: Callable[[bytes], None] | None = None,
     ends_with_us: bool = False,
@@ -120,14 +120,14 @@ async def run(
     ``on_output`` gets the standard output as it arrives. With ``ends_with_us``, the program is killed when this process
     ends, so that the next one can do its work again. With ``stall_s``, it is also killed when it has done nothing for
     that long. With ``sandboxed``, it has neither root nor network, and ends with us. It inherits ``descriptors``, and
-    gets ``environment`` in addition to the usual variables.
+    gets ``environment`` in addition to the usual variables. ``stdin`` is its input, or a descriptor for that.
 
     Raises HostError ``program-missing``, or ``program-timeout`` after the program was killed."""
     started = time.monotonic()
     try:
         process = await asyncio.create_subprocess_exec(
             *argv,
-            stdin=PIPE,
+            stdin=stdin if isinstance(stdin, int) else PIPE,
             stdout=PIPE,
             stderr=PIPE,
             env={**_ENVIRONMENT, **(environment or {})},

@@ -16,7 +16,7 @@ from girginosvm.hypervisor.process import run
 
 Source = Literal["girginosvm", "libvirt", "kernel"]
 
-_OWN_SERVICES: Final = ("", "-raft", "-guard", "-guests", "-portal", "-update", "-file-check")
+_OWN_SERVICES: Final = ("", "-raft", "-guard", "-guests", "-portal", "-update", "-file-check", "-luns")
 _UNITS: Final[dict[str, Source]] = {
     **{f"girginosvm{name}.service": "girginosvm" for name in _OWN_SERVICES},
     **{f"{name}.service": "libvirt" for name in ("virtqemud", "libvirtd", "virtlogd")},

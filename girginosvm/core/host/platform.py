@@ -34,6 +34,7 @@ class Names(NamedTuple):
     ldap_client: str
     nfs_client: str
     ceph_client: str
+    lun_tools: str
     secret_driver: str
     network_manager: str
     drbd: str
@@ -63,6 +64,7 @@ NAMES: Final[dict[Platform, Names]] = {
         ldap_client="openldap-clients",
         nfs_client="nfs-utils",
         ceph_client="librbd1 qemu-kvm-block-rbd",
+        lun_tools="device-mapper-multipath sg3_utils lvm2",
         secret_driver="libvirt-daemon-driver-secret",
         network_manager="NetworkManager",
         drbd="drbd9x-utils kmod-drbd9x",
@@ -86,6 +88,7 @@ NAMES: Final[dict[Platform, Names]] = {
         ldap_client="ldap-utils",
         nfs_client="nfs-common",
         ceph_client="librbd1 qemu-block-extra",
+        lun_tools="multipath-tools sg3-utils lvm2",
         secret_driver="libvirt-daemon-driver-secret",
         network_manager="network-manager",
         drbd="drbd-utils linux-image-amd64",  # the kernels for clouds have no DRBD

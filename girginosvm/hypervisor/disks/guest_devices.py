@@ -19,6 +19,7 @@ from girginosvm.hypervisor.disks.block_devices import SYSFS, read_text
 from girginosvm.hypervisor.process import run
 
 RULE: Final = "12-girginosvm.rules"
+GATE_PREFIX: Final = "gvm.gate."  # and a WWID: the device through which the host uses the LUN of a pool
 _RULE_DIRECTORIES: Final = ("etc", "run", "usr/local/lib", "usr/lib")  # the first one that has the file counts
 _LVM_SETTINGS: Final = Path("/etc/lvm")
 _VM_ID: Final = "[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"

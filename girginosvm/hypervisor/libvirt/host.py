@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
+from functools import cached_property
 from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
@@ -37,6 +38,7 @@ from girginosvm.hypervisor.libvirt.guest_agents import GuestClocks, LibvirtGuest
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
 from girginosvm.hypervisor.libvirt.snapshots import LibvirtSnapshots
 from girginosvm.hypervisor.libvirt.usage import LibvirtUsage
+from girginosvm.hypervisor.lun.interface import Luns
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.neighbours import HostNeighbours
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
@@ -85,8 +87,9 @@ class LibvirtHost:
         qemu_logs: Path = QEMU_LOGS,
         kvm_timeout_s: float = KVM_TEST_TIMEOUT_S,
     ) -> None:
+        self._runtime_dir = runtime_dir
         self._connection, self._observer = LibvirtConnection(libvirt_uri), LibvirtConnection(libvirt_uri)
-        self._shared = HostSharedPools(Path(root), runtime_dir, self._observer)
+        self._shared = HostSharedPools(Path(root), runtime_dir, self._observer, lambda: self.luns)
         self.shared_pools: SharedPools = with_failpoints(self._shared, "shared_pools")
         gate, stopped = WriteGate(self._connection, self.shared_pools), StoppedDisks(lambda: self._shared.rbd)
         self._connection.lifecycle_handlers.append(gate.on_lifecycle)
@@ -135,6 +138,13 @@ class LibvirtHost:
         journal = Path(path_on_host(DATA_DIRECTORY, root), "host-network.json")
         self.networking: HostNetworking = with_failpoints(NetworkManagerHost(journal), "networking")
         self.trials: Trials = with_failpoints(HostTrials(self.consoles), "trials")
+
+    @cached_property
+    def luns(self) -> Luns:
+        """The steps on LUNs. Their code is imported at the first use."""
+        from girginosvm.hypervisor.lun.driver import HostLuns
+
+        return with_failpoints(HostLuns(self._runtime_dir), "luns")
 
     @contextlib.asynccontextmanager
     async def _starting(self, vm: str) -> AsyncIterator[None]:

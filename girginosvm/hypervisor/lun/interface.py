@@ -33,7 +33,9 @@ class Luns(Protocol):
         """Register each path that is up, with APTPL, and reserve the LUN if nobody has."""
 
     async def wait_for_commands(self, wwid: str) -> None:
-        """Return when no registration and no change of LVM's metadata runs on this host, also of an earlier agent."""
+        """Return when no registration, activation or change of gate, notes or LVM's metadata runs on this host.
+
+        It also waits for those of an earlier agent and of calls that have ended, without a time limit."""
 
     async def preempt(self, wwid: str, own_key: str, key: str) -> bool:
         """Send PREEMPT AND ABORT for ``key``. Returns False after a conflict: one of the two keys is not registered."""

@@ -50,8 +50,11 @@ def open_exclusively(path: str, mode: int) -> int:
 
 
 def _examined_ranges(descriptor: int) -> list[tuple[int, int]]:
+    return examined_ranges(os.lseek(descriptor, 0, os.SEEK_END))
+
+
+def examined_ranges(size: int) -> list[tuple[int, int]]:
     """Return offset and length of both ends of a disk, and of samples in between. Reading all would take hours."""
-    size = os.lseek(descriptor, 0, os.SEEK_END)
     samples = [(size * n // _SAMPLES // MIB * MIB, _SAMPLE_BYTES) for n in range(1, _SAMPLES)]
     return [(0, _EDGE_BYTES), (size - _EDGE_BYTES, _EDGE_BYTES), *samples]
 

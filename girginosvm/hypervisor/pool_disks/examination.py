@@ -79,7 +79,7 @@ async def _examine(disk: HostDisk) -> Examined:
         )
     if disk.reason and not stamp:
         return Examined(disk)
-    signatures = await _find_signatures(path)
+    signatures = await find_signatures(path)
     # A stamp can outlive its pool, if the disk was formatted by hand.
     if stamp and all((each.uuid or "").replace("-", "") == stamp.uuid for each in signatures):
         lasting_id = stamp.disk if disk.id.startswith(inventory.TEMPORARY) else disk.id
@@ -106,7 +106,7 @@ def _read(path: str, open_disk: Callable[[str, int], int], read: Callable[[int],
         _being_read.discard(path)
 
 
-async def _find_signatures(path: str) -> list[_Signature]:
+async def find_signatures(path: str) -> list[_Signature]:
     """Return the file systems, partition tables and other formats that libblkid finds. This erases nothing."""
     text = await run_checked("wipefs", "--no-act", "--json", "--output", "TYPE,UUID", path)
     try:

@@ -91,7 +91,7 @@ def find_users(vm_disks: Mapping[str, str]) -> dict[str, Message]:
     """Return who uses devices without claiming them in the kernel, by their paths: programs, loop devices and VMs."""
     users: dict[str, Message] = {}
     for process in _PROC.glob("[0-9]*"):
-        devices = _open_devices(process) if int(process.name) != os.getpid() else []
+        devices = open_devices(process) if int(process.name) != os.getpid() else []
         if devices and (name := read_text(process / "comm")) and not _SCANNERS.fullmatch(name):
             users |= dict.fromkeys(devices, phrase("the program {name} has it open", name=name))
     for file in SYSFS.glob("block/loop*/loop/backing_file"):
@@ -102,7 +102,7 @@ def find_users(vm_disks: Mapping[str, str]) -> dict[str, Message]:
     return users
 
 
-def _open_devices(process: Path) -> list[str]:
+def open_devices(process: Path) -> list[str]:
     """Return the devices that a process has open. The kernel shows none of a process with more rights than ours."""
     paths = []
     with contextlib.suppress(OSError):

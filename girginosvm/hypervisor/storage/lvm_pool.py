@@ -167,6 +167,15 @@ async def _fill(spec: VolumeSpec, *, is_zero: bool) -> None:
     volumes that were deleted."""
     if not is_zero:
         await lvm.fill_with_zeros(spec.path, spec.size_bytes)
+    await copy_image(spec)
+    try:
+        await asyncio.to_thread(fsync_path, Path(spec.path))
+    except OSError as error:
+        raise disk_error("volume-failed", spec.path, error) from error
+
+
+async def copy_image(spec: VolumeSpec) -> None:
+    """Copy the image of a new volume, if it has one, onto the zeros of that volume, without a flush."""
     if spec.base:
         image, disk = disk_image(spec.base, spec.base_format), disk_image(spec.path, "raw")
         await qemu_img(
@@ -174,10 +183,6 @@ async def _fill(spec: VolumeSpec, *, is_zero: bool) -> None:
             writes_bytes=spec.size_bytes + GIB,
             timeout_s=lvm.time_limit_s(spec.size_bytes),
         )
-    try:
-        await asyncio.to_thread(fsync_path, Path(spec.path))
-    except OSError as error:
-        raise disk_error("volume-failed", spec.path, error) from error
 
 
 def _check_existing(volume: lvm.LogicalVolume, spec: VolumeSpec) -> None:

@@ -277,7 +277,9 @@ class FakeDomains:
         self.require_responding(vm)
         if record := _lookup(self._state.section("domains"), vm):
             record.require_not_stopped_by_kvm()
-        return "agent" if self._stop(vm, generation, "shutdown") else ""
+        has_stopped = self._stop(vm, generation, "shutdown")
+        await self.shared_pools.lun.drain(vm)
+        return "agent" if has_stopped else ""
 
     async def power_off(self, vm: str, *, generation: int) -> None:
         """Turn the VM off."""
@@ -285,6 +287,7 @@ class FakeDomains:
         if not all(map(is_on_ceph, self.shared_pools.stalled_disks(vm))):  # other writers outlive SIGKILL
             raise not_responding(_decode(self._state.section("domains")[vm]).defined.name)
         self._stop(vm, generation, "destroyed")
+        await self.shared_pools.lun.drain(vm)
 
     async def reboot(self, vm: str, *, generation: int, count: int, force: bool = False) -> str:
         """Reboot the VM with its running definition. A paused guest that is reset stays paused."""

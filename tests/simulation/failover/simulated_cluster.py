@@ -91,6 +91,9 @@ class SimulatedCluster:
     def is_migration_cut(self, source, target):
         return self.is_cut("migration")
 
+    async def drain(self, node, vm):
+        """Called when the source of a migration has paused a guest."""
+
     def on_arrival(self, vm, source, target):
         """Called when the target of a migration has the memory of a guest."""
 

@@ -10,6 +10,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
+from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.replica_link import FakeResource
 from girginosvm.hypervisor.fake.shared_storage.sections import SHARED_SECTIONS, joined_section
@@ -29,6 +30,7 @@ class MemoryState:
         self.storage, self.now_s, self.agent = storage, now_s, AgentMemory()
         self._sections = defaultdict(dict)
         self.broken = ()
+        self.stalls = {}  # by the beginning of a method's name, how long its next call waits before its effect
 
     def section(self, name):
         return self._sections[name]
@@ -48,8 +50,26 @@ class MemoryState:
         yield self._sections[name]
 
     async def apply_faults(self, method):
+        if stalled := next((each for each in self.stalls if method.startswith(each)), None):
+            await asyncio.sleep(self.stalls.pop(stalled))
         if method.startswith(self.broken):
             raise HostError("program-failed", f"{method} has failed")
+
+
+class SimulatedDomains(FakeDomains):
+    """A cluster can put something into ``memories`` by VM, which lasts as long as the VM's QEMU."""
+
+    def __init__(self, state):
+        super().__init__(state)
+        self.memories = {}
+
+    def is_hung(self, vm):
+        return self._state.section("domains")[vm]["is_hung"]
+
+    def _emit(self, vm, what):
+        if what in ("stopped", "rebooted"):
+            self.memories.pop(vm, None)
+        super()._emit(vm, what)
 
 
 class MemoryLink:
@@ -131,6 +151,7 @@ class SimulatedMigrations(FakeMigrations):
         self._domains.require_responding(spec.vm)
         target.shared_pools.require_now(*(disk.path for disk in disks))
         self._domains.pause(spec.vm)
+        await self._node.cluster.drain(self._node, spec.vm)
         target.domains.guests.load(spec.vm, self._domains.guests.save(spec.vm), defines=True)
         target.domains.add_domain(msgspec.structs.replace(domain, disks=disks, power=PowerState.PAUSED, reason="user"))
         target.files |= {new: self._node.files.get(old, 0) for old, new in spec.disks.items()}

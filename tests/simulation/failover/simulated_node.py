@@ -34,7 +34,6 @@ from girginosvm.features.storage.image.service import file_name
 from girginosvm.features.vm.migration.reconciler import MigrationReconciler
 from girginosvm.features.vm.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
-from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter, fake_guests
@@ -50,7 +49,7 @@ from girginosvm.hypervisor.packages.fake_boot import forget_network
 from girginosvm.state import sqlite
 from girginosvm.state.reader import Reader
 from girginosvm.state.state_machine import SqliteStateMachine
-from tests.simulation.failover.simulated_drivers import MemoryState, NoEffect, SimulatedMigrations
+from tests.simulation.failover.simulated_drivers import MemoryState, NoEffect, SimulatedDomains, SimulatedMigrations
 from tests.support.fake_network import answered_addresses, open_taps
 from tests.support.feature_engine import START_MS, copy_new_database
 from tests.support.stand_in_workers import StandInWorkers
@@ -142,7 +141,7 @@ class SimulatedNode:
         image = file_name(cluster.value("SELECT id FROM image"), "qcow2")
         (root / "var/lib/girginosvm/images" / image).touch()
         self.state = MemoryState(cluster.storage)
-        self.domains, self.replicas = FakeDomains(self.state), FakeReplicas(self.state)
+        self.domains, self.replicas = SimulatedDomains(self.state), FakeReplicas(self.state)
         self.shared_pools = self.domains.shared_pools
         self.frame_filter = FakeFrameFilter(self.state, self)
         self.files = {}  # the counter on each disk that is not replicated, by path

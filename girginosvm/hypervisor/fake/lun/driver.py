@@ -26,10 +26,9 @@ from girginosvm.core.storage.lun import (
 from girginosvm.hypervisor.fake.lun.array import FakeLun
 from girginosvm.hypervisor.fake.lun.group import EXTENT_BYTES, Group, Volume, count_extents, without
 from girginosvm.hypervisor.fake.lun.hosts import Attachment, Device, Request, Result
-from girginosvm.hypervisor.fake.lun.link import LunLink, close_volume, missing_lun
+from girginosvm.hypervisor.fake.lun.link import POLL_S, LunLink, close_volume, missing_lun
 from girginosvm.hypervisor.fake.state import FakeHostState
 
-_POLL_S: Final = 0.1
 _NO_PATH_LIMIT_S: Final = 5
 _TIME_LIMIT_S: Final = 30
 # In virtual time, how long a program works before its write leaves it.
@@ -98,7 +97,7 @@ class FakeLuns:
         """See ``Luns``."""
         await self._state.apply_faults("luns.wait_for_commands")
         while any(each.kind in ("register", "metadata") for each in self.link.read(wwid).pending(self.link.address)):  # noqa: ASYNC110 - another process may change the file
-            await asyncio.sleep(_POLL_S)
+            await asyncio.sleep(POLL_S)
 
     async def preempt(self, wwid: str, own_key: str, key: str) -> bool:
         """See ``Luns``."""
@@ -369,7 +368,7 @@ class FakeLuns:
             limit_s = _TIME_LIMIT_S if has_path else _NO_PATH_LIMIT_S * self._state.storage.has_virtual_time
             if has_limit and lun.now_s - began_s >= limit_s:
                 raise _error(wwid, "")
-            await asyncio.sleep(_POLL_S)
+            await asyncio.sleep(POLL_S)
 
 
 def _with_contents(found: FoundLun, lun: FakeLun, host: Attachment) -> FoundLun:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 from collections import ChainMap
 from collections.abc import Iterable, Iterator
@@ -24,6 +25,8 @@ _DEFAULT_SIZES: Final = {WWID: 1000 * GIB, SECOND_WWID: 500 * GIB}
 _ALL_EXTENTS: Final = (0, 2**31)
 _PATH_CHECK_S: Final = 5  # multipathd's polling_interval
 _WRITEBACK_S: Final = 30
+_KILL_WAIT_S: Final = 15
+POLL_S: Final = 0.1
 
 
 def missing_lun(wwid: str) -> HostError:
@@ -144,6 +147,8 @@ class LunLink:
                         "libvirt-refused", f"Cannot access storage file '{path}': No such file or directory"
                     )
                 if owner not in device.users:
+                    if is_guest and _writes_of(lun, self.address, owner):  # its killed QEMU still has the lock
+                        raise HostError("disk-locked", f'Could not open {path}: Failed to get "write" lock')
                     device.users.append(owner)
                     device.programs += [] if is_guest else [owner]
 
@@ -164,6 +169,14 @@ class LunLink:
             if host.gate == "open" and not host.ports_used(lun.now_s):
                 stalled += [path for path, device in host.devices.items() if owner in device.users]
         return stalled
+
+    async def drain(self, owner: str) -> None:
+        """Wait for the last writes of a process, as libvirt does for a while after its signal."""
+        for wwid in self._used_wwids():
+            for _ in range(round(_KILL_WAIT_S / POLL_S)):
+                if not _writes_of(self.read(wwid), self.address, owner):
+                    break
+                await asyncio.sleep(POLL_S)
 
     def write(self, owner: str, path: str, text: str) -> None:
         """Write as a guest does. Raises BlockingIOError while that waits, and another OSError if it has failed.
@@ -273,6 +286,10 @@ def close_volume(lun: FakeLun, host: str, owner: str, path: str) -> None:
             request.is_awaited = request.is_awaited and request.owner != owner
             if request.stage == "program" and not device.users:
                 request.at_s = lun.now_s
+
+
+def _writes_of(lun: FakeLun, host: str, owner: str) -> list[Request]:
+    return [each for each in lun.pending(host) if each.owner == owner]
 
 
 def _sizes(lun: FakeLun) -> dict[str, int]:

@@ -79,9 +79,9 @@ class Volumes(Protocol):
         """Delete all snapshots inside a qcow2 file that no guest has open."""
         ...
 
-    async def backing_chain(self, path: str) -> tuple[str, ...]:
-        """Return the files that a qcow2 disk is based on, the nearest first; none for a missing disk. It may be outside
-        all pools."""
+    async def backing_chain(self, path: str, disk_format: str = "qcow2") -> tuple[str, ...]:
+        """Return the files that a disk is based on, the nearest first; none for a missing disk. It may be outside all
+        pools. A disk in another format than qcow2 is not read, since its guest can write any header into it."""
         ...
 
     async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:

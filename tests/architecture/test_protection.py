@@ -22,7 +22,6 @@ ABOUT_DRBD = {
     "ha/reprotection": "It replaces copies.",
     "ha/shared_standby/service.py": "A standby node without a copy is stored in the tables of the copies.",
     "replication/protection/fences.py": "It lists the fences.",
-    "replication/protection/wish_status.py": "Is the first copy still being made?",
     "replication/protection/service.py": "The protection is stored in the tables of the copies.",
 }
 

@@ -45,6 +45,7 @@ async def test_backing_chain_follows_relative_and_absolute_names(tmp_path: Path)
     (tmp_path / "vms").mkdir()
     top = create(tmp_path / "vms/top.qcow2", "../middle.img")
     assert await HostVolumes(tmp_path).backing_chain(top) == (middle, base)
+    assert await HostVolumes(tmp_path).backing_chain(top, "raw") == (), "a guest may have written this header"
 
 
 async def test_backing_chain_ends_at_a_loop_and_at_a_missing_file(tmp_path: Path) -> None:

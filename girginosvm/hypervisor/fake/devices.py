@@ -235,7 +235,9 @@ class FakeVolumes:
                 if contents.pop(path, None) is not None and not contents:
                     del snapshots[snapshot]
 
-    async def backing_chain(self, path: str) -> tuple[str, ...]:
+    async def backing_chain(self, path: str, disk_format: str = "qcow2") -> tuple[str, ...]:
+        if disk_format != "qcow2":
+            return ()
         await self._state.apply_faults("volumes.backing_chain")
         chain, bases = [path], self._state.section("bases")
         while chain[-1] in bases:

@@ -114,9 +114,9 @@ class HostVolumes:
         else:
             await disk_reuse.remove_snapshots(path)
 
-    async def backing_chain(self, path: str) -> tuple[str, ...]:
+    async def backing_chain(self, path: str, disk_format: str = "qcow2") -> tuple[str, ...]:
         """See ``Volumes``."""
-        if kind_of(path) is RBD:
+        if disk_format != "qcow2" or kind_of(path) is RBD:
             return ()
         chain = await in_storage_thread(path, read_chain, path)
         for file in (path, *chain):

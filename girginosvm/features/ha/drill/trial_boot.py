@@ -48,12 +48,16 @@ _POLL_S: Final = 0.5
 
 
 class Original(NamedTuple):
-    """The VM of a drill. ``snapshots`` has the volume that replaces each of its disks, by the path."""
+    """The VM of a drill. ``snapshots`` has the volume that replaces each of its disks, by the path.
+
+    ``of_copies`` are those among them that are taken of this node's copy of a disk.
+    """
 
     vm: DesiredVm
     snapshots: dict[str, VolumeSpec]
     variables: bytes
     tpm: bytes
+    of_copies: tuple[VolumeSpec, ...] = ()
 
 
 class TrialBoot:
@@ -113,7 +117,7 @@ class TrialBoot:
                 pool=context.host_path(pool),
                 origin=context.host_path(disk.backing),
             )
-        desired = desired_vm(reader, context, vm)
+        desired, of_copies = desired_vm(reader, context, vm), tuple(snapshots.values())
         for shared in (disk for disk in desired.disks if disk.is_shared):
             name = f"{DRILL_VM}-{context.node}-{shared.number}"  # other nodes have their drills in the same pool
             snapshots[shared.path] = VolumeSpec(
@@ -124,10 +128,10 @@ class TrialBoot:
                 origin=shared.path,
             )
         variables = logged_variables(reader, context, vm, desired.firmware)
-        return Original(desired, snapshots, variables, logged_tpm(reader, context, vm))
+        return Original(desired, snapshots, variables, logged_tpm(reader, context, vm), of_copies)
 
     async def _create_snapshots(self, original: Original) -> None:
-        of_copies = [original.snapshots[disk.path] for disk in original.vm.disks if disk.is_replicated]
+        of_copies = original.of_copies
         replicas = await self._host.replicas.observe() if of_copies else ()
         if of_copies and not any(each.vm == original.vm.id and each.is_in_sync for each in replicas):
             raise HostError("replica-not-ready", plan.NOT_IN_SYNC)

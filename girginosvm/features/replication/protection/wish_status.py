@@ -8,10 +8,9 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.protection import fences, wishes
 from girginosvm.features.replication.protection import service as protections
-from girginosvm.features.replication.protection import wishes
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
-from girginosvm.features.replication.replica.service import uses_replicas
 from girginosvm.features.shared.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -34,8 +33,7 @@ class VmProtection(msgspec.Struct, frozen=True, kw_only=True):
 
 def has_first_copy_running(db: Reader | Tx, vm: str) -> bool:
     """Return whether a VM still runs from ordinary disks, which are being copied to replicated ones."""
-    has_nodes = bool(protections.nodes_of(db, vm))
-    return has_nodes and not protections.is_without_copies(db, vm) and not uses_replicas(db, vm)
+    return bool(protections.nodes_of(db, vm)) and not fences.can_fail_over(db, vm)
 
 
 def has_other_node(db: Reader | Tx, node: str) -> bool:

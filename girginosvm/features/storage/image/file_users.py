@@ -43,8 +43,7 @@ async def _find_user(context: NodeContext, file: str, other_disks: Iterable[Disk
     def retained_disks(reader: Reader) -> list[DiskFile]:
         return reader.load(DiskFile, "SELECT * FROM disk_kept WHERE node = ? ORDER BY path", (context.node,))
 
-    # A guest can write any header into a raw disk, so those are not read.
-    disks: list[str] = []
+    disks: list[tuple[str, str]] = []  # with their formats
     for domain in await context.host.domains.observe():
         if domain.power is PowerState.UNKNOWN:
             raise HostError("libvirt-timeout", phrase("libvirt does not describe {domain}", domain=domain.name))
@@ -53,13 +52,13 @@ async def _find_user(context: NodeContext, file: str, other_disks: Iterable[Disk
             if os.path.isabs(disk.path) and not is_own_drive and not is_remote_file(disk.path):
                 if os.path.realpath(disk.path) == file:
                     return disk.path
-                disks += [disk.path] if disk.format == "qcow2" else []
+                disks.append((disk.path, disk.format))
     for row in (*await context.read(retained_disks), *other_disks):
-        if not row.pool:  # the disk of an adopted VM, with any name
-            disks.append(row.path)
-        elif format_of(row.path) == "qcow2":
-            disks.append(context.host_path(row.path))
-    for path in (path for path in disks if not is_remote_file(path)):  # a pool on NFS has its own copies of images
-        if file in map(os.path.realpath, await context.host.volumes.backing_chain(path)):
+        # The name of the disk of an adopted VM says nothing about its format.
+        disks.append((context.host_path(row.path), format_of(row.path)) if row.pool else (row.path, "qcow2"))
+    for path, disk_format in disks:
+        if is_remote_file(path):  # a pool on NFS has its own copies of images
+            continue
+        if file in map(os.path.realpath, await context.host.volumes.backing_chain(path, disk_format)):
             return path
     return ""

@@ -21,14 +21,13 @@ from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.storage.pool.records import find_retained_disk_at
 from girginosvm.features.vm.disk_change import handlers as two_nodes
 from girginosvm.features.vm.disk_change.records import parts_of
-from girginosvm.features.vm.hardware.attachment import (
+from girginosvm.features.vm.hardware.attachment import ReportDiskCopied, disk_in_use
+from girginosvm.features.vm.hardware.disk_changes import not_off
+from girginosvm.features.vm.hardware.disk_tasks import (
     CopyRetainedDiskTask,
     ReplaceDiskTask,
     ReplicateRetainedDiskTask,
-    ReportDiskCopied,
     ReuseDiskTask,
-    disk_in_use,
-    not_off,
 )
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host import plan as plans

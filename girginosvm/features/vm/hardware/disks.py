@@ -6,7 +6,7 @@ The space of a disk is booked with the request, and released if the work on the 
 from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
+from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message, event_text
@@ -14,16 +14,14 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool import service as storage
-from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.vm.disk_change import service as changes
-from girginosvm.features.vm.disk_change.tasks import AddReplicatedDisk, GrowReplicatedDisk, RemoveReplicatedDisk
 from girginosvm.features.vm.hardware import legacy
-from girginosvm.features.vm.migration.disks import target_path
-from girginosvm.features.vm.snapshot import changed_disks
+from girginosvm.features.vm.hardware.disk_changes import disk_changes
+from girginosvm.features.vm.hardware.disk_tasks import (
+    get_disk,
+)
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm import rows, tasks
-from girginosvm.features.vm.vm.capacity import require_pools_for_standby, require_space
-from girginosvm.features.vm.vm.options import forget_removed_disks
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks, has_only_shared_disks
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
@@ -70,17 +68,6 @@ def _require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
     """Accept a disk in any kind of pool."""
 
 
-def get_disk(tx: Tx, row: Vm, number: int) -> Disk:
-    """Return a disk of a VM. Raises NotFound ``disk-missing``."""
-    disk = tx.load_one(Disk, "SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row.id, number))
-    if disk is None:
-        hint = phrase("girginosvm vm show {name} lists its disks", name=row.name)
-        raise NotFound(
-            "disk-missing", phrase("VM {name} has no disk {number}", name=row.name, number=number), hint=hint
-        )
-    return disk
-
-
 def free_number(tx: Tx, row: Vm) -> int:
     """Return the number for a further disk. Raises Conflict ``too-many-devices``."""
     number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks_of(tx, row.id)})
@@ -90,52 +77,6 @@ def free_number(tx: Tx, row: Vm) -> int:
             phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
         )
     return number
-
-
-def insert_empty_disk(tx: Tx, row: Vm, number: int, pool: Pool, size_bytes: int) -> None:
-    """Book a further disk, whose volume a task has to create."""
-    require_pools_for_standby(tx, row, [pool.id])
-    require_space(tx, row.node, pool.id, size_bytes)
-    disk_format = pool.kind.format
-    disk = Disk(
-        vm=row.id,
-        n=number,
-        pool=pool.id,
-        path=target_path(pool.path, row.id, number, row.generation + 1, disk_format),
-        format=disk_format,
-        size_bytes=size_bytes,
-        image="",
-        image_format="",
-        full_copy=True,
-    )
-    rows.insert_disk(tx, disk)
-
-
-class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
-    """Creates the volume of a new disk, and attaches it if the guest is running."""
-
-    kind = "vm.disk-add"
-    follows_takeover = True  # the guest may have written to the disk
-    is_cancellable = True
-
-    number: int
-
-    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        size = format_size(get_disk(tx, vm, self.number).size_bytes)
-        text = event_text("vm.disk-added", name=vm.name, number=self.number, size=size)
-        tx.event("vm.disk-added", "vm", vm.id, text)
-        changed_disks.record_added_disk(tx, vm.id, self.number)
-        return True
-
-    def cancel(self, tx: Tx, vm: Vm) -> None:
-        for disk in disks_of(tx, vm.id):
-            if disk.n == self.number and disk.is_shared:
-                tasks.discard_volume(tx, vm, disk)
-        rows.delete_disk(tx, vm.id, self.number)
-
-    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
-        if not (disk := get_disk(tx, vm, self.number)).is_shared:
-            tasks.discard_volume(tx, vm, disk)
 
 
 @action(
@@ -160,30 +101,7 @@ class AddDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm_for_change(tx, self.vm)
         number, pool = free_number(tx, row), storage.get_pool(tx, self.pool or disks_of(tx, self.vm)[0].pool)
-        if replicas.uses_replicas(tx, self.vm):
-            backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=self.size_gb * GIB)
-            return tasks.start_task(tx, row, AddReplicatedDisk(number=number, backing=backing))
-        insert_empty_disk(tx, row, number, pool, self.size_gb * GIB)
-        return tasks.start_task(tx, row, AttachDiskTask(number=number))
-
-
-class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
-    """Enlarges the volume of a disk to the size that the disk's row has already."""
-
-    kind = "vm.disk-resize"
-    follows_takeover = True  # the volume may have grown
-
-    number: int
-    old_bytes: int
-
-    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        size = format_size(get_disk(tx, vm, self.number).size_bytes)
-        text = event_text("vm.disk-enlarged", name=vm.name, number=self.number, size=size)
-        tx.event("vm.disk-enlarged", "vm", vm.id, text)
-        return False
-
-    def cancel(self, tx: Tx, vm: Vm) -> None:
-        rows.resize_disk(tx, vm.id, self.number, self.old_bytes)
+        return tasks.start_task(tx, row, disk_changes(tx, row).add(number, pool, self.size_gb * GIB))
 
 
 @action(
@@ -213,12 +131,7 @@ class GrowDisk(Command, frozen=True, kw_only=True):
             )
             raise Invalid("disk-too-small", detail, errors=(field_error("/size_gb", detail),))
         _require_growable(tx, row, disk)
-        if replicas.uses_replicas(tx, self.vm):
-            changes.begin_growth(tx, row, self.number, size_bytes)
-            return tasks.start_task(tx, row, GrowReplicatedDisk(number=self.number, size_bytes=size_bytes))
-        require_space(tx, row.node, disk.pool, size_bytes - disk.size_bytes)
-        rows.resize_disk(tx, self.vm, self.number, size_bytes)
-        return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk.size_bytes))
+        return tasks.start_task(tx, row, disk_changes(tx, row).grow(disk, size_bytes))
 
 
 @action(
@@ -253,22 +166,6 @@ class ChangeDisk(Command, frozen=True, kw_only=True):
         return {"backup": not was_on}
 
 
-class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
-    """Detaches a disk from a running guest. The disk becomes a retained one only when that has succeeded."""
-
-    kind = "vm.disk-remove"
-
-    number: int
-    purge: bool
-
-    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        rows.release_disk(tx, vm, get_disk(tx, vm, self.number), purge=self.purge)
-        forget_removed_disks(tx, vm.id)
-        changed_disks.record_removed_disk(tx, vm.id, self.number)
-        tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
-        return True
-
-
 @action(
     "POST /v1/vms/{vm}/disks/remove",
     cli="vm disk rm",
@@ -295,5 +192,4 @@ class DetachDisk(Command, frozen=True, kw_only=True):
         if get_disk(tx, row, self.number).n == 0:
             hint = phrase("to replace it: girginosvm vm rebuild {name}", name=row.name)
             raise Conflict("disk-unsupported", phrase("the first disk of a VM cannot be removed"), hint=hint)
-        task = RemoveReplicatedDisk if replicas.uses_replicas(tx, self.vm) else DetachDiskTask
-        return tasks.start_task(tx, row, task(number=self.number, purge=self.purge))
+        return tasks.start_task(tx, row, disk_changes(tx, row).remove(self.number, purge=self.purge))

@@ -16,7 +16,7 @@ from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.vm.disk_change.handlers import wait_for_image_on_standby
 from girginosvm.features.vm.hardware import attachment_handlers
 from girginosvm.features.vm.hardware.commands import ApplyOptions, GrowGuest
-from girginosvm.features.vm.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
+from girginosvm.features.vm.hardware.disk_tasks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.vm.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans

@@ -20,7 +20,7 @@ from girginosvm.state.versions import since
 
 @since(level=3, before=legacy.can_hand_over)
 def can_hand_over(db: Reader | Tx, row: Vm) -> bool:
-    """Return whether a VM has replicated disks and no guest.
+    """Return whether a VM has no guest, and a standby node that can use its disks.
 
     A forced stop counts at once, since a node whose libvirt is broken cannot confirm it.
     """
@@ -28,8 +28,8 @@ def can_hand_over(db: Reader | Tx, row: Vm) -> bool:
     is_off = found is not None and found.state in ("stopped", "crashed")
     if not (is_off or (row.power, row.stop_mode) == ("off", "force")):
         return False
-    # On shared pools, this is for a prepared VM that does not start, or whose host shuts down.
-    return replicas.uses_replicas(db, row.id) or (fences.can_fail_over(db, row.id) and not moves_offline(db, row))
+    # On shared pools, this is only for a VM that does not start, or whose host shuts down: the others move offline.
+    return fences.can_fail_over(db, row.id) and not moves_offline(db, row)
 
 
 def is_handed_over(db: Reader | Tx, vm: str) -> bool:

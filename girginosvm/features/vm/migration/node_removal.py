@@ -4,13 +4,13 @@ import msgspec
 
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection import fences
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.features.vm.migration.disks import LeftoverDisk, is_target_path
 from girginosvm.features.vm.migration.records import Leftover, Migration
 from girginosvm.features.vm.migration.reports import fail_migration
-from girginosvm.features.vm.vm.records import has_only_shared_disks
 from girginosvm.state.tx import Tx
 
 
@@ -28,8 +28,7 @@ def end_migrations_of(tx: Tx, node: str) -> None:
     ):
         fail_migration(tx, migration, "node-removed", problem.text, problem)
     for vm in tx.column("SELECT vm FROM vm_migration ORDER BY vm"):
-        has_local_disks = not (replicas.uses_replicas(tx, vm) or has_only_shared_disks(tx, vm))
-        if node in replicas.replica_nodes(tx, vm) and has_local_disks:
+        if node in protections.nodes_of(tx, vm) and not fences.can_fail_over(tx, vm):
             tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ?", (vm,))
 
 

@@ -12,7 +12,8 @@ from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.hardware.disks import GrowDisk, get_disk
+from girginosvm.features.vm.hardware.disk_tasks import get_disk
+from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.interface.changes import AddressesRemoval
 from girginosvm.features.vm.interface.commands import request_change
 from girginosvm.features.vm.interface.task import ChangeInterfaceTask

@@ -196,8 +196,8 @@ class RuleBook:
             wanted |= {other.standby for other in beside} - {"", vm.standby}
         if vm.node:  # the others have to leave a closed node, too
             wanted -= {vm.node, *self._closed}
-        if wanted and purpose == "move":  # they may be able to meet only on a third node
-            wanted |= {node for node in vm.reach.only - {vm.node} if all(node in each.reach for each in others)}
+        if wanted and purpose == "move" and all(vm.standby in each.reach for each in others):
+            wanted |= {vm.standby} & vm.reach.only  # they may be able to meet only on this third node
         if wanted:
             return [node for node in self.nodes if node not in wanted and not (beside and node == vm.node)]
         # It is the first to go, so the node has to suit those that follow.

@@ -16,6 +16,7 @@ from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.replica import disks as replica_disks
+from girginosvm.features.replication.replica.service import device_path
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import Pool, find_retained_disk_at
 from girginosvm.features.vm.snapshot.records import StoredSnapshot
@@ -54,11 +55,11 @@ class InstantCopy(msgspec.Struct, frozen=True, kw_only=True):
 
 def instant_copies(db: Database, vm: str, snapshot: str) -> list[InstantCopy]:
     """Return the volumes that a new snapshot of a VM needs. They have the same paths on its standby node."""
-    copies = []
+    copies, backings = [], {device_path(each.minor): each.backing for each in replica_disks.disks_of(db, vm)}
     for disk in disks_of(db, vm):
         if not disk.keeps_snapshots:
             pool = storage.get_pool(db, disk.pool)
-            origin = replica_disks.get_disk(db, vm, disk.n).backing if disk.is_replicated else disk.path
+            origin = backings.get(disk.path, disk.path)
             path = disk_path(pool.path, f"{vm}-{disk.n}-snap{snapshot[-12:]}", "raw")
             copies.append(InstantCopy(n=disk.n, pool=pool, origin=origin, path=path, size_bytes=disk.size_bytes))
     return copies

@@ -56,8 +56,7 @@ async def examine(context: NodeContext, vm: str) -> None:
 async def _examine_disk(
     context: NodeContext, disk: Disk, defined: DiskSpec | None, sizes: dict[str, int], pools: list[Pool]
 ) -> AdoptedDisk:
-    is_layered = disk.format == "qcow2" and os.path.isabs(disk.path)
-    chain = await context.host.volumes.backing_chain(disk.path) if is_layered else ()
+    chain = await context.host.volumes.backing_chain(disk.path, disk.format) if os.path.isabs(disk.path) else ()
     image = _image_of(context, chain[-1]) if chain else ""
     found = AdoptedDisk(number=disk.n, size_bytes=sizes.get(disk.path, 0), image=image)
     name = os.path.basename(disk.path).removesuffix(f".{disk.format}")

@@ -117,9 +117,9 @@ WAYS = {
         lambda h: RestoreBackup(backup=with_removed_disk(h)[1], replace=True, purge=True, disks=(1,)),
     ),
     "rebuild": Way("vm/repair/rebuild", lambda h: RebuildVm(vm=h.vm, confirm=True)),
-    "attachment": Way("vm/hardware/attachment", attached),
-    "new disk": Way("vm/hardware/disks", lambda h: AddDisk(vm=h.vm, size_gb=1)),
-    "larger disk": Way("vm/hardware/disks", lambda h: GrowDisk(vm=h.vm, size_gb=3)),
+    "attachment": Way("vm/hardware/disk_changes", attached),
+    "new disk": Way("vm/hardware/disk_changes", lambda h: AddDisk(vm=h.vm, size_gb=1)),
+    "larger disk": Way("vm/hardware/disk_changes", lambda h: GrowDisk(vm=h.vm, size_gb=3)),
     "more vCPUs": Way("vm/hardware/commands", lambda h: ChangeVm(vm=h.vm, plan="", vcpu=2)),
     "another plan": Way("vm/hardware/commands", lambda h: ChangeVm(vm=h.vm, plan="large")),
     "order": Way("vm/order/commands", lambda h: SetOrder(vm=h.vm, extra_disk_gb=1)),
@@ -136,6 +136,7 @@ OTHER_WRITERS = {
     "transfer/adopted_conversion/reports": "it replaces disks by others of the same size",
     "vm/disk_change/service": "it completes a request for a replicated disk",
     "vm/disk_change/tasks": "it completes a request for a replicated disk",
+    "vm/hardware/disk_tasks": "it gives a disk its former size after a growth has failed",
     "vm/vm/adopted_disks": "a node reports the disks that a VM has",
     "vm/vm/legacy": "an old version of the adoption",
     "vm/vm/reports": "a node reports the size that a guest has",
@@ -143,7 +144,7 @@ OTHER_WRITERS = {
 }
 WRITING_CALLS = {
     *("insert_vm", "rows.insert_vm", "claim_disk", "rows.claim_disk", "rows.insert_disk", "rows.resize_disk"),
-    *("book_guest", "changes.begin_new_disk", "changes.begin_growth", "disks.insert_empty_disk"),
+    *("book_guest", "changes.begin_new_disk", "changes.begin_growth"),
     *("tx.insert('vm'", "tx.insert('vm_disk'", "tx.insert('restore_disk'"),
 }
 

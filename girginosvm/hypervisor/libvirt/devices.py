@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 from xml.etree import ElementTree as ET
@@ -14,7 +15,6 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
-from girginosvm.core.storage.kinds import LUN, kind_of
 from girginosvm.hypervisor.foreign_definition import data_targets, find_losses, find_obstacles
 from girginosvm.hypervisor.growth.hotplug import grow_guest
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -28,7 +28,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_domain, require_managed
 from girginosvm.hypervisor.libvirt.tuning_xml import assign_io_thread, io_threads
 from girginosvm.hypervisor.passthrough.device_xml import ordinary_interfaces
-from girginosvm.hypervisor.shared_disks.gate import WriteGate
+from girginosvm.hypervisor.shared_disks.gate import WriteGate, shared
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
 from girginosvm.hypervisor.shared_disks.stopped import StoppedDisks
 from girginosvm.hypervisor.storage import lvm_growth
@@ -40,13 +40,21 @@ _GROWTH_TIMEOUT_S: Final = 120.0
 _POLL_S: Final = 0.25
 
 
+async def _not_connected(path: str, size_bytes: int) -> None:
+    raise HostError("pool-unavailable", "this process has no connection to shared storage pools")
+
+
 class LibvirtDevices:
-    """The interface ``Devices``."""
+    """The interface ``Devices``. ``grow_shared`` enlarges a logical volume in a shared pool."""
 
     def __init__(
-        self, connection: LibvirtConnection, gate: WriteGate | None = None, disks: StoppedDisks | None = None
+        self,
+        connection: LibvirtConnection,
+        gate: WriteGate | None = None,
+        disks: StoppedDisks | None = None,
+        grow_shared: Callable[[str, int], Awaitable[None]] = _not_connected,
     ) -> None:
-        self._connection = connection
+        self._connection, self._grow_shared = connection, grow_shared
         self._gate, self._disks = gate or WriteGate(connection), disks or StoppedDisks()
 
     async def update(self, spec: DomainSpec) -> None:
@@ -74,11 +82,9 @@ class LibvirtDevices:
             return True
 
         await self._gate.probe([disk.path])
-        if kind_of(disk.path) is LUN:
-            await self._gate.grow_volume(disk.path, size_bytes)
-        elif all(lvm_names(disk.path)):
-            await lvm_growth.grow(disk.path, size_bytes)
-        if not await self._connection.call(f"enlarging {disk.path}", grow_in_use) and kind_of(disk.path) is not LUN:
+        if is_volume := all(lvm_names(disk.path)):
+            await (self._grow_shared if shared([disk.path]) else lvm_growth.grow)(disk.path, size_bytes)
+        if not await self._connection.call(f"enlarging {disk.path}", grow_in_use) and not is_volume:
             await self._disks.grow(disk, size_bytes)
 
     async def grow_guest(self, spec: DomainSpec) -> None:

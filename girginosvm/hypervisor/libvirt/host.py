@@ -123,7 +123,9 @@ class LibvirtHost:
         self._facts = LibvirtFacts(self._observer, runtime_dir, node_name=node_name, kvm_timeout_s=kvm_timeout_s)
         self.facts: Facts = with_failpoints(self._facts, "facts")
         self.consoles: Consoles = with_failpoints(LibvirtConsoles(self._connection), "consoles")
-        self.devices: Devices = with_failpoints(LibvirtDevices(self._connection, gate, stopped), "devices")
+        self.devices: Devices = with_failpoints(
+            LibvirtDevices(self._connection, gate, stopped, self._shared.grow_volume), "devices"
+        )
         self.snapshots: Snapshots = with_failpoints(LibvirtSnapshots(self._connection, gate, stopped), "snapshots")
         self.firmware: FirmwareStates = with_failpoints(LibvirtFirmwareStates(self._connection), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")

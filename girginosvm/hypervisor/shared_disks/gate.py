@@ -75,10 +75,6 @@ class WriteGate:
         if disks := shared(paths):
             await self._require_pools().open_disks(disks)
 
-    async def grow_volume(self, path: str, size_bytes: int) -> None:
-        """See ``SharedPools``."""
-        await self._require_pools().grow_volume(path, size_bytes)
-
     def require_room(self, paths: Iterable[str]) -> None:
         """Raise HostError if ``probe`` has found one of these disks in a full pool on Ceph.
 

@@ -104,7 +104,7 @@ class HostSharedPools:
             await self._lun().open_disks(paths)
 
     async def grow_volume(self, path: str, size_bytes: int) -> None:
-        """See ``SharedPools``."""
+        """Enlarge a volume on a LUN to at least this size, with zeros. Its guest is not told."""
         await self._lun().volumes.grow(path, size_bytes)
 
     async def grow_pool(self, path: str) -> None:

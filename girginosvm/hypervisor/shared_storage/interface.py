@@ -53,9 +53,6 @@ class SharedPools(Protocol):
         A volume on a LUN is recorded and activated, unless it is; other disks need nothing. Raises HostError if this
         node may not have one."""
 
-    async def grow_volume(self, path: str, size_bytes: int) -> None:
-        """Enlarge a volume on a LUN to at least this size, with zeros. Its guest is not told."""
-
     async def grow_pool(self, path: str) -> None:
         """Give a pool on a LUN all space that this host's gate has."""
 

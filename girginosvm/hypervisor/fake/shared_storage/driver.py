@@ -146,7 +146,7 @@ class FakeSharedPools(StorageLink):
             await self.lun_pools.open_disks(paths)
 
     async def grow_volume(self, path: str, size_bytes: int) -> None:
-        """See ``SharedPools``."""
+        """See ``HostSharedPools``."""
         await self.lun_pools.volumes.grow(path, size_bytes)
 
     async def grow_pool(self, path: str) -> None:

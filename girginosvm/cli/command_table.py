@@ -6006,7 +6006,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/disks/retain',
         'kind': 'command',
-        'summary': 'Make an orphan in a storage pool on Ceph or NFS a retained disk',
+        'summary': 'Make an orphan in a shared storage pool a retained disk',
         'doc': 'An orphan is a disk of girginosvm that belongs to no VM; `storage pool show` lists them. Afterwards, attach it to a VM, or delete it with `storage disk delete`. The command is refused while a client has the disk open.',
         'positionals': ['path'],
         'examples': [
@@ -6034,6 +6034,19 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
     },
     {
+        'name': 'storage lun list',
+        'method': 'GET',
+        'path': '/v1/luns',
+        'kind': 'query',
+        'summary': 'List the LUNs that the nodes reach over iSCSI or Fibre Channel',
+        'doc': 'A LUN is listed when a node has a multipath device for it. An empty LUN that all nodes reach can be given to `storage pool create --lun`. The nodes read their LUNs now, and change nothing.',
+        'positionals': [],
+        'examples': [
+            'girginosvm storage lun list',
+        ],
+        'fields': [],
+    },
+    {
         'name': 'storage pool accept',
         'method': 'POST',
         'path': '/v1/pools/{pool}/accept',
@@ -6057,8 +6070,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/pools',
         'kind': 'command',
-        'summary': 'Create a storage pool: on empty disks, a directory, LVM, Ceph or NFS',
-        'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify that only one of them can write to a disk. If a test fails, the pool is not created.',
+        'summary': 'Create a storage pool: on empty disks, a directory, LVM, Ceph, NFS or a LUN',
+        'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify that only one of them can write to a disk. If a test fails, the pool is not created. `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each path, and one node fences another one. This kind is a preview: it was not tried on a real array.',
         'positionals': ['name'],
         'examples': [
             'girginosvm storage pool create fast --path /srv/fast',
@@ -6066,6 +6079,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm storage pool create fast --volume-group vg0 --thin-pool tp0',
             'girginosvm storage pool create ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE',
             'girginosvm storage pool create nas --nfs nas.example.com:/vms',
+            'girginosvm storage pool create san --lun 3600a098038304437415d4b6a59684a52',
         ],
         'fields': [
             {'name': 'name', 'help': 'Name of the storage pool.', 'flag': 'name', 'type': 'str', 'required': True},
@@ -6079,6 +6093,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'ceph_user', 'help': 'User of Ceph; empty: that of the keyring.', 'flag': 'ceph-user', 'type': 'str', 'default': ''},
             {'name': 'key', 'help': 'Key or keyring of that user.', 'flag': 'key', 'type': 'str', 'secret': 'seal', 'default': ''},
             {'name': 'nfs', 'help': 'NFS export, as SERVER:/PATH.', 'flag': 'nfs', 'type': 'str', 'default': ''},
+            {'name': 'lun', 'help': 'WWID of a LUN for all nodes (iSCSI, Fibre Channel).', 'flag': 'lun', 'type': 'str', 'default': ''},
+            {'name': 'wipe', 'help': 'Erase the data on the LUN.', 'flag': 'wipe', 'type': 'bool', 'default': False},
+            {'name': 'trust_abort', 'help': 'Fence without a reset of the LUN; see `storage pool set`.', 'flag': 'trust-abort', 'type': 'bool', 'default': False},
             {'name': 'take_over', 'help': 'Accept storage of a cluster that no longer exists. Claim the pool afterwards.', 'flag': 'take-over', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
@@ -6088,14 +6105,16 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/pools/{pool}/check',
         'kind': 'command',
-        'summary': 'Test a storage pool on Ceph or NFS from every node, including its fence',
-        'doc': "Two nodes open a scratch disk, and the storage must let only one of them write. No VM is disturbed. If the fence fails this test, the pool's VMs have no failover until the test passes. The answer also lists the guests that still use a former user of Ceph.",
+        'summary': 'Test a storage pool on Ceph, NFS or a LUN from every node, including its fence',
+        'doc': "Two nodes open a scratch disk, and the storage must let only one of them write. No VM is disturbed. If the fence fails this test, the pool's VMs have no failover until the test passes. The answer also lists the guests that still use a former user of Ceph. On a LUN, each node writes on each of its paths, and one node fences another one. In a pool with guests, that fence is tried only with `--prove-fence`. The answer is a report on the array.",
         'positionals': ['pool'],
         'examples': [
             'girginosvm storage pool check ceph',
+            'girginosvm storage pool check san --prove-fence',
         ],
         'fields': [
             {'name': 'pool', 'help': 'Storage pool, by name or ID.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
+            {'name': 'prove_fence', 'help': 'On a LUN: fence a node without guests even if others have some. That resets the LUN.', 'flag': 'prove-fence', 'type': 'bool', 'default': False},
         ],
     },
     {
@@ -6103,8 +6122,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'POST',
         'path': '/v1/pools/{pool}/claim',
         'kind': 'command',
-        'summary': 'Declare that only this cluster uses a storage pool on Ceph or NFS',
-        'doc': 'After a restore of the center or `cluster recover`, nothing starts, is fenced or is deleted in a shared pool until it is claimed. First let each former host join, or switch it off. The claim is refused while a client that the cluster does not know has a disk open. On Ceph, the claim fences unknown clients that have only left a lock behind. The command cannot detect an idle guest on a host that is cut off from the storage.',
+        'summary': 'Declare that only this cluster uses a storage pool on Ceph, NFS or a LUN',
+        'doc': 'After a restore of the center or `cluster recover`, nothing starts, is fenced or is deleted in a shared pool until it is claimed. First let each former host join, or switch it off. The claim is refused while a client that the cluster does not know has a disk open. On Ceph, the claim fences unknown clients that have only left a lock behind. The command cannot detect an idle guest on a host that is cut off from the storage. On a LUN, the claim fences all hosts that are not nodes of this cluster, even if their guests run.',
         'positionals': ['pool'],
         'examples': [
             'girginosvm storage pool claim ceph',
@@ -6137,7 +6156,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/pools',
         'kind': 'query',
         'summary': 'List storage pools',
-        'doc': 'A storage pool is a place for disks on every node: a directory, LVM, a pool of Ceph or an NFS export.',
+        'doc': 'A storage pool is a place for disks on every node: a directory, LVM, a pool of Ceph, an NFS export or a LUN.',
         'positionals': [],
         'examples': [],
         'fields': [
@@ -6202,17 +6221,19 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'PATCH',
         'path': '/v1/pools/{pool}',
         'kind': 'command',
-        'summary': 'Change the monitors, the user or the key of a storage pool on Ceph',
-        'doc': 'The new settings are tested from every node first; if the test fails, the pool keeps its old settings. A running guest uses the old user and key until it is started again or migrates, so keep them valid until then. `storage pool check` lists the guests that have the old user.',
+        'summary': 'Change the monitors, user or key of a pool on Ceph, or the fence of a LUN',
+        'doc': 'The new settings are tested from every node first; if the test fails, the pool keeps its old settings. A running guest uses the old user and key until it is started again or migrates, so keep them valid until then. `storage pool check` lists the guests that have the old user. With `--trust-abort`, a fence does not reset the LUN. Use it only if the maker of the array confirms that PREEMPT AND ABORT waits for the writes of the fenced host. No test can show that, and otherwise a late write damages a disk.',
         'positionals': ['pool'],
         'examples': [
             'girginosvm storage pool set ceph --ceph-user gvm2 --key-file gvm2.keyring',
+            'girginosvm storage pool set san --trust-abort',
         ],
         'fields': [
             {'name': 'pool', 'help': 'Storage pool, by name or ID.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
             {'name': 'ceph_monitors', 'help': 'Monitors of Ceph: a list, or the file ceph.conf.', 'flag': 'ceph-monitors', 'type': 'str', 'default': ''},
             {'name': 'ceph_user', 'help': 'User of Ceph, with or without `client.`.', 'flag': 'ceph-user', 'type': 'str', 'default': ''},
             {'name': 'key', 'help': 'Key or keyring of that user.', 'flag': 'key', 'type': 'str', 'secret': 'seal', 'default': ''},
+            {'name': 'trust_abort', 'help': 'On a LUN: fence without a reset of the LUN.', 'flag': 'trust-abort', 'type': 'bool', 'optional': True},
         ],
     },
     {

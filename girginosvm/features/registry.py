@@ -131,6 +131,7 @@ FEATURES: Final = (
     "tenants.confinement.feature",
     "access.vm_defaults.feature",
     "backup.vm_summary.feature",
+    "storage.lun_pool.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

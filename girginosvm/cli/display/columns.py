@@ -105,6 +105,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "auth provider list": ("name", "kind", "server", "users", "map"),
     "ipam history": ("address", "vm", "project", "since", "until", "network", "mac", "external_id", "vm_id"),
     "ipam reservations": ("address", "network", "mac", "note", "since"),
+    "storage lun list": ("wwid", "size_bytes", "model", "paths", "contents", "pool", "problem"),
     "storage pool list": (
         "name",
         "kind",

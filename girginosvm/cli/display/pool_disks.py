@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
-from girginosvm.cli.display import confirmation
+from girginosvm.cli.display import confirmation, luns
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import usage_error
 
@@ -17,6 +17,8 @@ def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
         if options._dry_run:
             hint = f"{console.prog} storage pool create --help"
             raise usage_error("--dry-run needs --empty-disk, without the options of other kinds of pools", hint)
+        if values.get("lun") and values.get("wipe"):
+            luns.confirm_wipe(invocation, client, console)
         return True
     if not options._dry_run and (options._yes or not confirmation.can_ask(console)):
         return True

@@ -142,6 +142,6 @@ def offer_pool_as_default(invocation: Invocation, client: Client, console: Conso
     if invocation.options._default:
         client.send("POST", "/v1/vm-defaults", {"pool": answer["pool"]}, new_idempotency_key())
         console.print_paragraphs([f"{values['name']} is now the default pool of new VMs."])
-    elif invocation.is_table and (values.get("nfs") or values.get("ceph_pool")):
+    elif invocation.is_table and (values.get("nfs") or values.get("ceph_pool") or values.get("lun")):
         command = f"girginosvm vm defaults set --pool {values['name']} --protection on"
         console.print_paragraphs([f"To put new VMs into this pool, and protect them: {command}"])

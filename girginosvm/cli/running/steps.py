@@ -95,6 +95,7 @@ STEPS: Final[dict[str, Steps]] = {
     "restore": {"prepare": "restore:prepare"},
     "storage disk delete": {"question": "running.questions:delete_disk"},
     "storage disk forget": {"question": "running.questions:forget_disk"},
+    "storage lun list": {"add_notes": "display.luns:note_missing_nodes"},
     "storage pool add": {"prepare": "display.pool_disks:prepare", "add_notes": "running.new_vms:offer_pool_as_default"},
     "storage pool extend": {"prepare": "display.pool_disks:prepare"},
     **_each("update", "apply rollback resume", {"run": "rolling.update:run"}),

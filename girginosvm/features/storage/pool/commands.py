@@ -7,6 +7,7 @@ from girginosvm.core.errors import Conflict, InUse, Invalid, NotFound, SafetyChe
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host import pool_paths
 from girginosvm.core.host.pool_types import POOL_AWAY_CODES
+from girginosvm.core.storage.lun import wwid_of
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -51,11 +52,11 @@ LvmName = Annotated[
     "POST /v1/pools",
     cli="storage pool add",
     permission="pool.create",
-    summary="Create a storage pool: on empty disks, a directory, LVM, Ceph or NFS",
+    summary="Create a storage pool: on empty disks, a directory, LVM, Ceph, NFS or a LUN",
     audit="create storage pool {name}",
     response=dict[str, str],
     status=201,
-    levels=(1, 2, 4),
+    levels=(1, 2, 4, 5),
     positionals=("name",),
     examples=(
         "girginosvm storage pool create fast --path /srv/fast",
@@ -63,6 +64,7 @@ LvmName = Annotated[
         "girginosvm storage pool create fast --volume-group vg0 --thin-pool tp0",
         "girginosvm storage pool create ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE",
         "girginosvm storage pool create nas --nfs nas.example.com:/vms",
+        "girginosvm storage pool create san --lun 3600a098038304437415d4b6a59684a52",
     ),
 )
 class AddPool(Command, frozen=True, kw_only=True):
@@ -77,6 +79,9 @@ class AddPool(Command, frozen=True, kw_only=True):
 
     `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify
     that only one of them can write to a disk. If a test fails, the pool is not created.
+
+    `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each
+    path, and one node fences another one. This kind is a preview: it was not tried on a real array.
     """
 
     name: Annotated[Name, field("Name of the storage pool.")]
@@ -111,27 +116,34 @@ class AddPool(Command, frozen=True, kw_only=True):
     ceph_user: Annotated[str, field("User of Ceph; empty: that of the keyring.", max_length=100, since=3)] = ""
     key: Annotated[str, field("Key or keyring of that user.", secret="seal", max_length=65536, since=3)] = ""
     nfs: Annotated[str, field("NFS export, as SERVER:/PATH.", max_length=250, since=3)] = ""
+    lun: Annotated[str, field("WWID of a LUN for all nodes (iSCSI, Fibre Channel).", max_length=250, since=4)] = ""
+    wipe: Annotated[bool, field("Erase the data on the LUN.", since=4)] = False
+    trust_abort: Annotated[bool, field("Fence without a reset of the LUN; see `storage pool set`.", since=4)] = False
     take_over: Annotated[
         bool, field("Accept storage of a cluster that no longer exists. Claim the pool afterwards.", since=3)
     ] = False
 
     @property
     def is_shared(self) -> bool:
-        """Whether the pool is on Ceph or NFS. Its trial then replaces this command by another one."""
-        return bool(self.nfs) or self._is_on_ceph
+        """Whether the pool is on Ceph, NFS or a LUN. Its trial then replaces this command by another one."""
+        return bool(self.nfs or self.lun) or self._is_on_ceph
 
     @property
     def _is_on_ceph(self) -> bool:
         return bool(self.ceph_monitors or self.ceph_pool or self.ceph_user or self.key)
 
     def validate(self) -> None:
+        if (self.wipe or self.trust_abort) and not self.lun:
+            raise Invalid("pool-location", phrase("--wipe and --trust-abort are only for a pool on a LUN"))
         is_local = self.path or self.volume_group or self.thin_pool
         if self.disks:
             if is_local or self.is_shared or self.take_over:
                 raise Invalid("pool-location", phrase("a pool on empty disks takes no options of other kinds of pools"))
             return
-        if (is_local and (self.is_shared or self.take_over)) or (self.nfs and self._is_on_ceph):
-            detail = phrase("give the options of only one kind of pool: a directory, LVM, Ceph or NFS")
+        if (is_local and (self.is_shared or self.take_over)) or sum(
+            map(bool, (self.nfs, self.lun, self._is_on_ceph))
+        ) > 1:
+            detail = phrase("give the options of only one kind of pool: a directory, LVM, Ceph, NFS or a LUN")
             raise Invalid("pool-location", detail)
         if not self.is_shared:
             self.location()
@@ -205,7 +217,8 @@ class RemovePool(Command, frozen=True, kw_only=True):
             raise InUse("pool-in-use", detail, hint=obstacle.hint)
         removals.delete(tx, "pool", self.pool)
         tx.event("pool.removed", "pool", self.pool, event_text("pool.removed", name=row.name))
-        return {"pool": self.pool}
+        is_released = tx.one("SELECT 1 FROM lun_work WHERE id = ?", (self.pool,))
+        return {"pool": self.pool, "lun": wwid_of(row.path)} if is_released else {"pool": self.pool}
 
 
 def get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:

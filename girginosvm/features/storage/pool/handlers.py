@@ -8,9 +8,11 @@ from typing import Any, Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.action import Command
-from girginosvm.core.errors import Conflict, field_error
+from girginosvm.core.errors import Conflict, Invalid, field_error
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.commands import AddPool
+from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.features.storage.pool_disks.handlers import add_pool_on_disks
 from girginosvm.features.storage.shared_pool.handlers import add_shared_pool
 from girginosvm.hypervisor.storage import pool_directory
@@ -26,6 +28,9 @@ async def add_pool(context: NodeContext, command: AddPool, actor: Actor) -> Comm
         return await add_pool_on_disks(context, command, actor)
     if command.is_shared:
         return await add_shared_pool(context, command)
+    if is_shared_path(f"/dev/{command.volume_group}"):
+        detail = phrase("the volume group {name} is that of a pool on a LUN; use --lun", name=command.volume_group)
+        raise Invalid("pool-location", detail, errors=(field_error("/volume_group", detail),))
     if actor.kind == "node" or command.volume_group:
         return command
     command.check_path()

@@ -59,6 +59,8 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
     problem: str
     problem_code: str = ""
     lost_at_ms: int | None
+    paths: int | None
+    paths_up: int | None
 
 
 def _sql() -> str:
@@ -71,8 +73,9 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
     marks, stale = ", ".join("?" * len(pools)), stale_nodes(reader)
     for row in reader.load(
         _ReportedSpace,
-        "SELECT f.*, ifnull(node.name, f.node) AS node_name, ifnull(booked_bytes, 0) AS booked_bytes, lost_at_ms "
-        "FROM pool_found f LEFT JOIN shared_pool_node s ON s.pool = f.pool AND s.node = f.node "
+        "SELECT f.*, ifnull(node.name, f.node) AS node_name, ifnull(booked_bytes, 0) AS booked_bytes, lost_at_ms, "
+        "paths, paths_up FROM pool_found f LEFT JOIN lun_node u ON u.pool = f.pool AND u.node = f.node "
+        "LEFT JOIN shared_pool_node s ON s.pool = f.pool AND s.node = f.node "
         "LEFT JOIN node ON node.id = f.node LEFT JOIN pool_load l ON l.pool = f.pool AND l.node = f.node "
         f"WHERE f.pool IN ({marks}) ORDER BY node_name, f.node, f.pool",
         pools,
@@ -87,6 +90,8 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
                 problem_code=row.problem_code,
                 heard=row.node not in stale and not reader.viewpoint.cut_off,
                 lost_at=rfc3339(row.lost_at_ms) if row.lost_at_ms else None,
+                paths=row.paths,
+                paths_up=row.paths_up,
             )
         )
     return by_pool
@@ -182,7 +187,7 @@ def find_id(reader: Reader, text: str) -> str | None:
 
 @action("GET /v1/pools", cli="storage pool list", permission="pool.read", summary="List storage pools", response=Pools)
 class ListPools(ListQuery, frozen=True, kw_only=True):
-    """A storage pool is a place for disks on every node: a directory, LVM, a pool of Ceph or an NFS export."""
+    """A storage pool is a place for disks on every node: a directory, LVM, a pool of Ceph, an NFS export or a LUN."""
 
     def fetch(self, reader: Reader) -> Pools:
         columns = {name: sql for name, sql in COLUMNS.items() if not (reader.row_filter and name == "path")}

@@ -17,6 +17,8 @@ class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
     problem_code: str = ""
     heard: bool = True
     lost_at: str | None = None  # since when the node does not reach a shared pool
+    paths: int | None = None  # to a LUN
+    paths_up: int | None = None
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,8 +29,8 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     the node. That is less than the free space, because the reserve and the full size of existing disks are subtracted.
     It is 0 on an unreachable node. ``largest_disk_bytes``: the largest of these values, since a disk is on one node.
 
-    The kinds ceph and nfs are ``shared``, and their sizes count once. Only they have ``health`` (ok, warning, error,
-    unknown or unclaimed), ``reached_by`` (nodes), ``failover_ms`` (an estimate, if the fence is proved), and
+    The kinds ceph, nfs and lun are ``shared``, and their sizes count once. Only they have ``health`` (ok, warning,
+    error, unknown or unclaimed), ``reached_by`` (nodes), ``failover_ms`` (an estimate, if the fence is proved), and
     ``waiting_vms``: guests that have lost the pool, or whose node has, or all if it is full.
     """
 

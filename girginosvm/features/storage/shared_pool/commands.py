@@ -104,6 +104,27 @@ def _await_nodes(tx: Tx, pool: str) -> dict[str, str]:
     return answer | {"operation": operation}
 
 
+def store_pool(
+    tx: Tx,
+    name: str,
+    settings: Settings,
+    reserve_percent: int,
+    proof: FenceProof,
+    *,
+    key: str = "",
+    is_claimed: bool = True,
+) -> dict[str, str]:
+    """Add a shared pool, and return the answer of its command."""
+    require_no_rehearsal(tx)
+    require_new(tx, name, settings)
+    pool = insert_pool(tx, name, path_of(name, settings), reserve_percent)
+    encoded = msgspec.json.encode(settings).decode()
+    tx.insert("shared_pool", pool=pool, settings=encoded, key=key, revision=1, is_claimed=int(is_claimed))
+    _store_proof(tx, pool, proof)
+    tx.event("pool.added", "pool", pool, event_text("pool.added", name=name, path=storage_of(settings)))
+    return _await_nodes(tx, pool)
+
+
 @action(
     "POST /v1/shared-pools",
     permission="pool.report",
@@ -126,16 +147,9 @@ class StoreSharedPool(Command, frozen=True, kw_only=True):
         return 2 if isinstance(self.settings, LunSettings) else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        require_no_rehearsal(tx)
-        require_new(tx, self.name, self.settings)
-        pool = insert_pool(tx, self.name, path_of(self.name, self.settings), self.reserve_percent)
-        settings = msgspec.json.encode(self.settings).decode()
-        tx.insert(
-            "shared_pool", pool=pool, settings=settings, key=self.key, revision=1, is_claimed=int(self.is_claimed)
+        return store_pool(
+            tx, self.name, self.settings, self.reserve_percent, self.proof, key=self.key, is_claimed=self.is_claimed
         )
-        _store_proof(tx, pool, self.proof)
-        tx.event("pool.added", "pool", pool, event_text("pool.added", name=self.name, path=storage_of(self.settings)))
-        return _await_nodes(tx, pool)
 
 
 @action(

@@ -1,4 +1,4 @@
-"""Storage pools on Ceph and NFS."""
+"""Storage pools on Ceph, NFS and LUNs."""
 
 from typing import Any, Final
 

@@ -1,4 +1,7 @@
-"""Answers the requests of users about shared pools: first the trial, then the command."""
+"""Answers the requests of users about shared pools: first the trial, then the command.
+
+A LUN has a trial of its own, which is imported with the first request about one.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, HostError, InUse, NotFound, SafetyCheckFailed, Unavailable
 from girginosvm.core.feature_levels import encode_for_level
-from girginosvm.core.storage.shared import CephSettings
+from girginosvm.core.storage.shared import CephSettings, LunSettings
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.user_commands import propose_as_user
@@ -29,13 +32,11 @@ from girginosvm.features.storage.shared_pool.records import (
 )
 from girginosvm.features.storage.shared_pool.responses import CheckedPool, FormerUser
 from girginosvm.features.storage.shared_pool.survey import unknown_among
-from girginosvm.features.storage.shared_pool.trial import Trial, open_trial
+from girginosvm.features.storage.shared_pool.trial import Trial, absent_names, open_trial, require_fence
 from girginosvm.state.reader import Reader
 
 _MAX_NAMED_CLIENTS: Final = 5
 _LOCKS_PER_STEP: Final = 25  # a step has to fit into the line of a request
-_ABSENT_NODES: Final = """SELECT name FROM node JOIN node_away ON node = id
-  WHERE id NOT IN (SELECT id FROM member WHERE witness) ORDER BY name"""
 
 
 def _given_settings(request: AddPool) -> tuple[Settings, str]:
@@ -48,6 +49,10 @@ def _given_settings(request: AddPool) -> tuple[Settings, str]:
 
 async def add_shared_pool(context: NodeContext, request: AddPool) -> Command:
     """Return the command for a new pool that has passed its trial. That of another cluster is tried by its claim."""
+    if request.lun:
+        from girginosvm.features.storage.lun_pool.creation import add_lun_pool
+
+        return await add_lun_pool(context, request)
     settings, key = _given_settings(request)
     await context.read(lambda reader: encode_for_level(request, reader.level))
     await context.read(partial(commands.require_new, name=request.name, settings=settings))
@@ -61,12 +66,8 @@ async def add_shared_pool(context: NodeContext, request: AddPool) -> Command:
         await context.read(partial(commands.require_new, name=request.name, settings=settings))
         is_foreign = await context.read(partial(_is_foreign, found=found.marker))
         if is_foreign and not request.take_over:
-            raise SafetyCheckFailed(
-                "pool-foreign",
-                phrase("this storage belongs to another cluster, or to this one before it was restored or recovered"),
-                hint=phrase("if that cluster is gone for good, add --take-over, and then claim the pool"),
-            )
-        proof = FenceProof() if is_foreign else _require_fence(request.name, await trial.prove())
+            raise marker.foreign_storage()
+        proof = FenceProof() if is_foreign else require_fence(request.name, await trial.prove())
     return commands.StoreSharedPool(
         name=request.name,
         settings=settings,
@@ -83,13 +84,6 @@ def _is_foreign(reader: Reader, found: str, own: str = "") -> bool:
     if pool != own and (other := find_shared_pool(reader, pool)):
         raise commands.same_storage(other.name)
     return found not in ("", marker.marker_of(reader, pool))
-
-
-def _require_fence(name: str, proof: FenceProof) -> FenceProof:
-    if proof.result == "failed":
-        detail = phrase("the fence of storage pool {name} does not work: {reason}", name=name, reason=proof.problem)
-        raise SafetyCheckFailed("pool-fence-failed", detail)
-    return proof
 
 
 async def _get_pool(context: NodeContext, pool: str) -> SharedPool:
@@ -122,14 +116,18 @@ async def _prove_again(trial: Trial) -> FenceProof:
 async def check_pool(context: NodeContext, request: requests.CheckPool, actor: Actor) -> CheckedPool:
     """Try a pool, and store the result of its fence, also if some nodes fail."""
     pool = await _get_pool(context, request.pool)
+    if isinstance(lun := pool.settings, LunSettings):
+        from girginosvm.features.storage.lun_pool import pool_requests
+
+        return await pool_requests.check_pool(context, pool, lun, request)
     async with open_trial(context, pool.name, pool.settings, context.decrypt(pool.key)) as trial:
         await _check_markers(context, trial, pool)
         proof = await _prove_again(trial) if pool.is_claimed else FenceProof()
     if proof.result != "untried":
         await propose_as_user(commands.StoreFenceProof(pool=pool.id, revision=pool.revision, proof=proof))
     state = trial.require_all().state
-    _require_fence(pool.name, proof)
-    absent = await context.read(lambda reader: reader.column(_ABSENT_NODES))
+    require_fence(pool.name, proof)
+    absent = await context.read(absent_names)
     checked = CheckedPool(
         name=pool.name,
         nodes=list(trial.nodes.values()),
@@ -173,11 +171,17 @@ def _changed_settings(pool: SharedPool, key: str, request: requests.SetPool) -> 
 async def set_pool(context: NodeContext, request: requests.SetPool, actor: Actor) -> dict[str, str]:
     """Store settings with which every node comes to the same storage as before, and can fence."""
     pool = await _get_pool(context, request.pool)
+    if isinstance(lun := pool.settings, LunSettings):
+        from girginosvm.features.storage.lun_pool import pool_requests
+
+        return await pool_requests.set_pool(pool, lun, request)
+    if request.trust_abort is not None:
+        raise given_settings.invalid("trust_abort", phrase("storage pool {name} is not on a LUN", name=pool.name))
     settings, key = _changed_settings(pool, context.decrypt(pool.key), request)
     async with open_trial(context, pool.name, settings, key) as trial:
         await _check_markers(context, trial, pool)
         trial.require_all()
-        proof = _require_fence(pool.name, await trial.prove()) if pool.is_claimed else FenceProof()
+        proof = require_fence(pool.name, await trial.prove()) if pool.is_claimed else FenceProof()
     command = commands.StorePoolSettings(pool=pool.id, revision=pool.revision, settings=settings, key=key, proof=proof)
     return dict(await propose_as_user(command))
 
@@ -217,12 +221,16 @@ async def _require_current(context: NodeContext) -> None:
 async def claim_pool(context: NodeContext, request: requests.ClaimPool, actor: Actor) -> dict[str, str]:
     """Claim a pool that has no unknown client. Its fence is tried only if this cluster has never done that."""
     pool = await _get_pool(context, request.pool)
+    if isinstance(lun := pool.settings, LunSettings):
+        from girginosvm.features.storage.lun_pool import pool_requests
+
+        return await pool_requests.claim_pool(context, pool, lun)
     async with open_trial(context, pool.name, pool.settings, context.decrypt(pool.key)) as trial:
         await context.read(partial(_is_foreign, found=trial.require_all().marker, own=pool.id))
         clients = (await _ask_clients(trial, pool)).clients
         await _require_current(context)
         await _shut_out(trial, await context.read(partial(unknown_among, pool=pool, clients=clients)))
-        proof = _require_fence(pool.name, await trial.prove()) if pool.fence == "untried" else FenceProof()
+        proof = require_fence(pool.name, await trial.prove()) if pool.fence == "untried" else FenceProof()
     return dict(await propose_as_user(commands.StorePoolClaim(pool=pool.id, revision=pool.revision, proof=proof)))
 
 
@@ -231,7 +239,7 @@ async def retain_orphan(context: NodeContext, request: requests.RetainOrphan, ac
     path = request.path.strip()
     missing = NotFound(
         "disk-missing",
-        phrase("{path} is not a disk of girginosvm in a storage pool on Ceph or NFS", path=path),
+        phrase("{path} is not a disk of girginosvm in a shared storage pool", path=path),
         hint="girginosvm storage pool show POOL",
     )
     pool = await context.read(partial(shared_pool_at, path=path))
@@ -239,16 +247,26 @@ async def retain_orphan(context: NodeContext, request: requests.RetainOrphan, ac
         raise missing
     if not pool.is_claimed:
         raise SafetyCheckFailed("pool-unclaimed", service.unclaimed_reason(pool.name))
+    if (size_bytes := await _free_orphan(context, pool, path)) is None:
+        raise missing
+    command = commands.StoreOrphan(pool=pool.id, revision=pool.revision, path=path, size_bytes=size_bytes)
+    return dict(await propose_as_user(command))
+
+
+async def _free_orphan(context: NodeContext, pool: SharedPool, path: str) -> int | None:
+    """Return the size of a disk when no client can write to it any more, or None if it does not exist."""
+    if isinstance(lun := pool.settings, LunSettings):
+        from girginosvm.features.storage.lun_pool import pool_requests
+
+        return await pool_requests.size_of_orphan(context, pool, lun, path)
     async with open_trial(context, pool.name, pool.settings, context.decrypt(pool.key)) as trial:
         await _check_markers(context, trial, pool)
         found = await _ask_clients(trial, pool, path.rpartition("/")[2])
-        if found.size_bytes is None:
-            raise missing
-        await _require_current(context)
-        await context.read(partial(commands.require_orphan, pool=pool.id, path=path))
-        await _shut_out(trial, found.clients)
-    command = commands.StoreOrphan(pool=pool.id, revision=pool.revision, path=path, size_bytes=found.size_bytes)
-    return dict(await propose_as_user(command))
+        if found.size_bytes is not None:
+            await _require_current(context)
+            await context.read(partial(commands.require_orphan, pool=pool.id, path=path))
+            await _shut_out(trial, found.clients)
+    return found.size_bytes
 
 
 HANDLERS: Final[dict[type, object]] = {

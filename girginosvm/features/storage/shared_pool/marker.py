@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.errors import HostError
+from girginosvm.core.errors import HostError, SafetyCheckFailed
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
 
@@ -28,6 +28,15 @@ def require_marker(found: str, expected: str, name: str) -> None:
         raise HostError("pool-unsuitable", detail)
     if found != expected:
         raise foreign_pool(name)
+
+
+def foreign_storage() -> SafetyCheckFailed:
+    """Return the refusal to create a pool on the storage of another cluster."""
+    return SafetyCheckFailed(
+        "pool-foreign",
+        phrase("this storage belongs to another cluster, or to this one before it was restored or recovered"),
+        hint=phrase("if that cluster is gone for good, add --take-over, and then claim the pool"),
+    )
 
 
 def foreign_pool(name: str) -> HostError:

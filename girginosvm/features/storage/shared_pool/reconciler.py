@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -80,7 +81,8 @@ class SharedPoolReconciler:
                 disk.path.startswith(f"{path}/") for disk in domain.disks
             ):
                 raise HostError("pool-in-use", phrase("VM {name} still uses {path}", name=domain.name, path=path))
-        if pool := self._removed.pop(path, ""):
+        pool = self._removed.pop(path, "")
+        if pool and kind_of(path).fence != "reservation":  # the release of a LUN needs its marker, and then deletes it
             own = await self._context.read(partial(marker.marker_of, pool=pool))
             with contextlib.suppress(HostError):  # a storage that is gone for good can be removed, too
                 if (await driver.read_notes(path)).get(marker.NOTE) == own:

@@ -19,44 +19,57 @@ _Pool = Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool
     "POST /v1/pools/{pool}/check",
     cli="storage pool check",
     permission="pool.create",
-    summary="Test a storage pool on Ceph or NFS from every node, including its fence",
+    summary="Test a storage pool on Ceph, NFS or a LUN from every node, including its fence",
     response=CheckedPool,
-    examples=("girginosvm storage pool check ceph",),
+    examples=("girginosvm storage pool check ceph", "girginosvm storage pool check san --prove-fence"),
 )
 class CheckPool(AgentRequest, frozen=True, kw_only=True):
     """Two nodes open a scratch disk, and the storage must let only one of them write. No VM is disturbed. If the fence
     fails this test, the pool's VMs have no failover until the test passes. The answer also lists the guests that still
     use a former user of Ceph.
+
+    On a LUN, each node writes on each of its paths, and one node fences another one. In a pool with guests, that fence
+    is tried only with `--prove-fence`. The answer is a report on the array.
     """
 
     pool: _Pool
+    prove_fence: Annotated[
+        bool, field("On a LUN: fence a node without guests even if others have some. That resets the LUN.")
+    ] = False
 
 
 @action(
     "PATCH /v1/pools/{pool}",
     cli="storage pool set",
     permission="pool.create",
-    summary="Change the monitors, the user or the key of a storage pool on Ceph",
+    summary="Change the monitors, user or key of a pool on Ceph, or the fence of a LUN",
     response=dict[str, str],
-    examples=("girginosvm storage pool set ceph --ceph-user gvm2 --key-file gvm2.keyring",),
+    examples=(
+        "girginosvm storage pool set ceph --ceph-user gvm2 --key-file gvm2.keyring",
+        "girginosvm storage pool set san --trust-abort",
+    ),
 )
 class SetPool(AgentRequest, frozen=True, kw_only=True):
     """The new settings are tested from every node first; if the test fails, the pool keeps its old settings. A running
     guest uses the old user and key until it is started again or migrates, so keep them valid until then. `storage pool
     check` lists the guests that have the old user.
+
+    With `--trust-abort`, a fence does not reset the LUN. Use it only if the maker of the array confirms that PREEMPT
+    AND ABORT waits for the writes of the fenced host. No test can show that, and otherwise a late write damages a disk.
     """
 
     pool: _Pool
     ceph_monitors: Annotated[str, field("Monitors of Ceph: a list, or the file ceph.conf.", max_length=65536)] = ""
     ceph_user: Annotated[str, field("User of Ceph, with or without `client.`.", max_length=100)] = ""
     key: Annotated[str, field("Key or keyring of that user.", secret="seal", max_length=65536)] = ""
+    trust_abort: Annotated[bool | None, field("On a LUN: fence without a reset of the LUN.")] = None
 
 
 @action(
     "POST /v1/pools/{pool}/claim",
     cli="storage pool claim",
     permission="pool.create",
-    summary="Declare that only this cluster uses a storage pool on Ceph or NFS",
+    summary="Declare that only this cluster uses a storage pool on Ceph, NFS or a LUN",
     response=dict[str, str],
     destructive=True,
     preview_path="/v1/pools/{pool}",
@@ -67,6 +80,8 @@ class ClaimPool(AgentRequest, frozen=True, kw_only=True):
     until it is claimed. First let each former host join, or switch it off. The claim is refused while a client that the
     cluster does not know has a disk open. On Ceph, the claim fences unknown clients that have only left a lock behind.
     The command cannot detect an idle guest on a host that is cut off from the storage.
+
+    On a LUN, the claim fences all hosts that are not nodes of this cluster, even if their guests run.
     """
 
     pool: _Pool
@@ -76,7 +91,7 @@ class ClaimPool(AgentRequest, frozen=True, kw_only=True):
     "POST /v1/disks/retain",
     cli="storage disk retain",
     permission="pool.create",
-    summary="Make an orphan in a storage pool on Ceph or NFS a retained disk",
+    summary="Make an orphan in a shared storage pool a retained disk",
     response=dict[str, str],
     positionals=("path",),
     examples=("girginosvm storage disk retain rbd:ceph/ID-0",),

@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.storage.shared import CephSettings, LunSettings
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.storage.lun_pool.responses import LunReport
 from girginosvm.features.storage.shared_pool import records, service
 from girginosvm.state.records import Database
 
@@ -48,7 +49,7 @@ class FormerUser(msgspec.Struct, frozen=True, kw_only=True):
 
 class CheckedPool(msgspec.Struct, frozen=True, kw_only=True):
     """A shared pool that works on all ``nodes``. ``not_tried``: the nodes that are unreachable. ``fence`` is untried
-    for a pool that is not claimed, and for NFS with one node.
+    for a pool that is not claimed, for NFS or a LUN with one node, and as ``lun`` says.
 
     ``former_ceph_users``: the guests that still use a former user of Ceph. ``guests_unknown_on``: the nodes that have
     not told the users of their guests. Delete a former user only when both are empty."""
@@ -61,6 +62,7 @@ class CheckedPool(msgspec.Struct, frozen=True, kw_only=True):
     fence_ms: int
     former_ceph_users: tuple[FormerUser, ...] = ()
     guests_unknown_on: tuple[str, ...] = ()
+    lun: LunReport | None = None
 
 
 def describe(db: Database, pool: records.SharedPool) -> SharedPoolDetails:

@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Conflict, InUse, NotFound, SafetyCheckFailed
+from girginosvm.core.storage.shared import LunSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
@@ -114,9 +115,20 @@ def fence_obstacle(db: Database, pool: str) -> Message | None:
     return None
 
 
+def manual_failover_reason(pool: SharedPool) -> Message | None:
+    """Return why the fence of a pool is too costly for an automatic failover, or None."""
+    if not isinstance(at := pool.settings, LunSettings) or at.reports_aborts or at.trust_abort:
+        return None
+    return phrase(
+        "the array of storage pool {name} has TAS=0, so a fence would stall the guests of other nodes for a minute; "
+        "set TAS on the array and run `girginosvm storage pool check {name}`, or see --trust-abort",
+        name=pool.name,
+    )
+
+
 def failover_ms(pool: SharedPool) -> int | None:
     """Estimate the time from the failure of a host to its running guests. None: no failover, or it is not known."""
-    if pool.fence != "proved" or not pool.is_claimed:
+    if pool.fence != "proved" or not pool.is_claimed or manual_failover_reason(pool):
         return None
     if pool.kind.fence == "lock":
         return pool.lease_s * 1000 or None

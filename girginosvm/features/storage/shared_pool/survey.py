@@ -124,7 +124,8 @@ async def survey(
     context: NodeContext, pool: SharedPool, volumes: Sequence[ObservedVolume], *, with_clients: bool
 ) -> ReportPoolSurvey:
     """Return what a pool looks like now. The database is read last, so that it has what was created meanwhile."""
-    disks = [each.path for each in volumes if with_clients and creator_of(each.path)]
+    has_clients = with_clients and pool.kind.fence != "reservation"  # an array knows hosts, not who has a disk open
+    disks = [each.path for each in volumes if has_clients and creator_of(each.path)]
     has_locks = pool.kind.fence == "lock"
     of_guests = await context.read(partial(names_of_guest_disks, pool=pool.id)) if disks and has_locks else ()
     clients = await find_clients(context, disks, of_guests)

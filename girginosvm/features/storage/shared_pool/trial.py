@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 import msgspec
 
 from girginosvm.core.access import Actor, Role
-from girginosvm.core.errors import HostError, Problem, Unavailable
+from girginosvm.core.errors import HostError, Problem, SafetyCheckFailed, Unavailable
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.storage.shared import SharedPoolSpec
 from girginosvm.core.texts.messages import Message
@@ -27,10 +27,59 @@ from girginosvm.features.storage.shared_pool.records import FenceProof, Settings
 from girginosvm.features.storage.shared_pool.reports import PRESENT_NODES
 from girginosvm.features.storage.shared_pool.requests import PoolTrialAnswer, TryPool
 from girginosvm.features.storage.shared_pool.trial_steps import Step, Verb, do_step
+from girginosvm.state.records import Database
 
 # The command line waits 60 s for an answer. The drivers give up earlier, and know the cause.
 _STEP_TIMEOUT_S: Final = 45.0
 _CLEAN_UP_TIMEOUT_S: Final = 10.0
+_ABSENT_NODES: Final = """SELECT name FROM node JOIN node_away ON node = id
+  WHERE id NOT IN (SELECT id FROM member WHERE witness) ORDER BY name"""
+
+
+def absent_names(db: Database) -> list[str]:
+    """Return the names of the nodes that a trial leaves out, because they are unreachable."""
+    return db.column(_ABSENT_NODES)
+
+
+def failure_of_nodes(
+    name: str,
+    nodes: dict[str, str],
+    failures: dict[str, Problem],
+    reword: Callable[[Message | str], Message | str] = lambda text: text,
+) -> Problem:
+    """Return one error for the trial of the pool ``name``. Nodes with the same cause are named together."""
+    by_cause: dict[str, list[str]] = {}
+    for node in filter(failures.__contains__, nodes):
+        by_cause.setdefault(failures[node].detail, []).append(node)
+    reasons = clauses(
+        phrase(
+            "{subject}: {reason}",
+            subject=", ".join(nodes[each] for each in alike),
+            reason=reword(failures[alike[0]].cause),
+        )
+        for alike in by_cause.values()
+    )
+    first = failures[next(iter(by_cause.values()))[0]]
+    detail = phrase("storage pool {name} has failed its test on {reasons}", name=name, reasons=reasons)
+    return type(first)(first.code, detail, hint=reword(first.hint_message or first.hint))
+
+
+def require_fence(name: str, proof: FenceProof) -> FenceProof:
+    """Return a proof, or raise SafetyCheckFailed if the fence of the pool ``name`` has failed it."""
+    if proof.result == "failed":
+        detail = phrase("the fence of storage pool {name} does not work: {reason}", name=name, reason=proof.problem)
+        raise SafetyCheckFailed("pool-fence-failed", detail)
+    return proof
+
+
+async def present_nodes(context: NodeContext) -> dict[str, str]:
+    """Return the names of the nodes that take part in a trial, by ID. Raises Unavailable if there is none."""
+    nodes: dict[str, str] = await context.read(lambda reader: reader.mapping(f"{PRESENT_NODES} ORDER BY name, id"))
+    if not nodes:
+        raise Unavailable(
+            "no-node", phrase("no node is ready for VMs yet; try again in a few seconds"), retry_after_s=2
+        )
+    return nodes
 
 
 class Trial:
@@ -80,24 +129,7 @@ class Trial:
         return self.answers[next(iter(self.nodes))]
 
     def _error(self, failures: dict[str, Problem]) -> Problem:
-        """Nodes with the same cause are named together."""
-        by_cause: dict[str, list[str]] = {}
-        for node in filter(failures.__contains__, self.nodes):
-            by_cause.setdefault(failures[node].detail, []).append(node)
-        reasons = clauses(
-            phrase(
-                "{subject}: {reason}",
-                subject=", ".join(self.nodes[each] for each in nodes),
-                reason=self._cause(failures[nodes[0]]),
-            )
-            for nodes in by_cause.values()
-        )
-        first = failures[next(iter(by_cause.values()))[0]]
-        detail = phrase("storage pool {name} has failed its test on {reasons}", name=self._name, reasons=reasons)
-        return type(first)(first.code, detail, hint=self._with_name(first.hint_message or first.hint))
-
-    def _cause(self, problem: Problem) -> Message | str:
-        return self._with_name(problem.detail_message or problem.detail)
+        return failure_of_nodes(self._name, self.nodes, failures, self._with_name)
 
     def _with_name(self, text: Message | str) -> Message | str:
         """Drivers know the pool only by the name of the trial."""
@@ -168,11 +200,7 @@ class Trial:
 async def open_trial(context: NodeContext, name: str, settings: Settings, key: str) -> AsyncIterator[Trial]:
     """Let all nodes that are present connect, and disconnect them at the end of the block."""
     await context.read(require_no_rehearsal)
-    nodes = await context.read(lambda reader: reader.mapping(f"{PRESENT_NODES} ORDER BY name, id"))
-    if not nodes:
-        raise Unavailable(
-            "no-node", phrase("no node is ready for VMs yet; try again in a few seconds"), retry_after_s=2
-        )
+    nodes = await present_nodes(context)
     trial = Trial(context, name, settings, key, nodes)
     try:
         await asyncio.gather(*map(trial.connect, nodes))

@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.storage.lun import wwid_of
 from girginosvm.core.storage.shared import SharedPoolSpec, SharedPoolState, key_not_stored
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.own_entry import read_after_own_entry
@@ -179,25 +180,46 @@ class PoolWatch:
         if self._replaced_marker == view.marker:
             raise marker.foreign_pool(pool.name)
         self._replaced_marker = ""
-        if not self._is_connected:
-            await driver.connect(spec_of(context, pool))
-        state = await driver.probe(pool.path)
+        is_lun = pool.kind.fence == "reservation"  # there, only an admission writes the marker
+        state = await (self._probe_lun(view) if is_lun else self._probe(pool))
         found = (await driver.read_notes(pool.path)).get(marker.NOTE, "")
-        if found != view.marker and not pool.is_marked and await context.has_leader():
+        if found != view.marker and not pool.is_marked and not is_lun and await context.has_leader():
             await driver.write_note(pool.path, marker.NOTE, view.marker)
         elif found != view.marker and not pool.is_marked:  # the claim in this database may be an old one
             raise HostError("pool-unclaimed", service.unclaimed_reason(pool.name))
         else:
-            if found not in ("", view.marker):
-                self._replaced_marker = view.marker
-                context.hurry("shared_pool")
-            marker.require_marker(found, view.marker, pool.name)
+            self._require_marker(found, view)
         self._require_stored_key(state)
         if not self._is_connected:
             await context.host.volumes.ensure_pool(pool.path)
             self._is_connected = True
             context.trigger("vm")
         return state
+
+    async def _probe(self, pool: SharedPool) -> SharedPoolState:
+        driver = self._context.host.shared_pools
+        if not self._is_connected:
+            await driver.connect(spec_of(self._context, pool))
+        return await driver.probe(pool.path)
+
+    async def _probe_lun(self, view: _View) -> SharedPoolState:
+        """A node that another cluster has fenced passes no probe, but can still read the marker."""
+        from girginosvm.features.storage.lun_pool.preconditions import require_suitable
+
+        host, pool = self._context.host, view.pool
+        await require_suitable(self._context, pool)
+        try:
+            return await self._probe(pool)
+        except HostError:
+            if pool.is_marked and any(path.is_up for path in (await host.luns.find(wwid_of(pool.path))).paths):
+                self._require_marker((await host.shared_pools.read_notes(pool.path)).get(marker.NOTE, ""), view)
+            raise
+
+    def _require_marker(self, found: str, view: _View) -> None:
+        if found not in ("", view.marker):
+            self._replaced_marker = view.marker
+            self._context.hurry("shared_pool")
+        marker.require_marker(found, view.marker, view.pool.name)
 
     async def _measure(self, view: _View, state: SharedPoolState) -> PoolFigures | None:
         context, pool = self._context, view.pool
@@ -281,6 +303,9 @@ class PoolWatch:
             await context.propose(report)
         if is_due and may_ask:  # a deletion tests the locks, too
             await self._trial_leftovers.remove(volumes)
+        if is_due and pool.kind.fence == "reservation":  # the node that has left a volume unfinished may never return
+            for leftover in await context.host.volumes.remove_leftovers(pool.path, ()):
+                context.log.info("storage.leftover-deleted", path=leftover)
 
 
 def spec_of(context: NodeContext, pool: SharedPool) -> SharedPoolSpec:

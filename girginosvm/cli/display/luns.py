@@ -1,0 +1,47 @@
+"""Asks before the data on a LUN is erased, and prints what belongs below answers about LUNs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from girginosvm.cli.client import Client
+from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display import confirmation
+from girginosvm.cli.display.output import Console
+from girginosvm.cli.errors import CliError
+from girginosvm.core.errors import Invalid
+from girginosvm.core.parsing.units import format_size
+
+
+def confirm_wipe(invocation: Invocation, client: Client, console: Console) -> None:
+    """Show what `--wipe` would erase, and ask. A script needs `--yes`. Raises CliError without a confirmation."""
+    from girginosvm.features.storage.lun_pool.given_wwid import parse_wwid
+
+    values = invocation.values
+    if invocation.options._yes:
+        return
+    if not confirmation.can_ask(console):
+        detail = "--wipe needs confirmation, but stdin is not a terminal"
+        raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm")
+    try:
+        wwid = parse_wwid(values["lun"])
+    except Invalid:
+        return  # the server gives the same refusal
+    lun = next((each for each in client.get("/v1/luns").value["items"] if each["wwid"].lower() == wwid.lower()), None)
+    if lun is None or lun["contents"] != "data":
+        values["wipe"] = lun is not None and lun["contents"] == "pool"  # the server refuses that, and says why
+        return
+    console.print_message(
+        f"LUN {lun['wwid']} ({lun['model']}, {format_size(lun['size_bytes'])}) has data: {lun['contents_detail']}. "
+        "Hosts outside of this cluster may use it; girginosvm cannot see that."
+    )
+    confirmation.require_yes(f"Erase it for the storage pool {values['name']}?", console)
+
+
+def note_missing_nodes(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Name the nodes whose LUNs are missing from the list."""
+    if invocation.is_table:
+        notes = [f"not shown: the LUNs of {each['node']}: {each['problem']}" for each in answer["not_asked"]]
+        if not (answer["items"] or notes):
+            notes = ["No node has a multipath device. Attach a LUN on each node, with iSCSI or Fibre Channel."]
+        console.print_paragraphs(notes)

@@ -80,7 +80,7 @@ READS += (
     "up_names",
     "confirm_agent",
 )
-READS += ("survey", "find", "abilities", "read_reservation", "gate", "read_group", "active_volumes")
+READS += ("survey", "find", "abilities", "read_reservation", "gate", "read_group", "active_volumes", "try_paths")
 COMMIT_TIMEOUT_S = 3
 WRITEBACK_S = 30  # after which the kernel has written a commit of the database to the disk
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock

@@ -122,11 +122,12 @@ async def test_queued_write_of_a_killed_guest_lands_after_a_registration(old, ne
 
 
 @on_two_hosts
-async def test_gate_closes_only_when_no_write_is_below_it_and_stays_open_if_that_is_cancelled(host, other, read):
+async def test_gate_closes_only_when_no_write_is_below_it_and_stays_open_if_that_is_killed(host, other, read):
     host.link.cut_paths(0, 1)
     begin_write(host, "queued")
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(host.close_gate(WWID), 1000)
+    host.link.kill_closing()
     host.link.cut_paths()
     await asyncio.sleep(6)
     assert ((await host.gate(WWID)).state, read()) == ("open", "queued")

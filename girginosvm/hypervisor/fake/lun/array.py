@@ -95,6 +95,10 @@ class FakeLun(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     def _check_paths(self, address: str, *, is_cut: bool) -> None:
         host = self.hosts[address]
+        # After a boot, the array takes the new logins only when it has ended the writes of the old ones.
+        is_cut |= any(
+            each.host == address and each.is_of_earlier_boot for each in self.requests.values() if not each.result
+        )
         for path in host.paths:
             if is_cut or path.is_cut:
                 path.used_from_s = None
@@ -110,6 +114,9 @@ class FakeLun(msgspec.Struct, kw_only=True, omit_defaults=True):
         before = request.stage
         if request.kind == "close":
             self._close_gate(request)
+        elif request.kind == "open":
+            host = self.hosts[request.host]
+            host.gate, host.gate_bytes, request.result = "open", self.size_bytes, "done"
         elif request.stage == "program":
             self._leave_program(request)
         elif request.kind in ("register", "preempt", "reset"):

@@ -31,6 +31,7 @@ from girginosvm.hypervisor.fake.state import FakeHostState
 
 _NO_PATH_LIMIT_S: Final = 5
 _TIME_LIMIT_S: Final = 30
+_LOCKED: Final = ("register", "metadata", "note", "open", "close")  # the programs that hold the file lock
 # In virtual time, how long a program works before its write leaves it.
 _PROGRAM_S: Final = {"metadata": 0.1, "fill": 0.5}
 
@@ -96,7 +97,7 @@ class FakeLuns:
     async def wait_for_commands(self, wwid: str) -> None:
         """See ``Luns``."""
         await self._state.apply_faults("luns.wait_for_commands")
-        while any(each.kind in ("register", "metadata") for each in self.link.read(wwid).pending(self.link.address)):  # noqa: ASYNC110 - another process may change the file
+        while any(each.kind in _LOCKED for each in self.link.read(wwid).pending(self.link.address)):  # noqa: ASYNC110 - another process may change the file
             await asyncio.sleep(POLL_S)
 
     async def preempt(self, wwid: str, own_key: str, key: str) -> bool:
@@ -137,15 +138,14 @@ class FakeLuns:
         return Gate(state=host.gate, size_bytes=host.gate_bytes) if host else Gate()
 
     async def close_gate(self, wwid: str) -> None:
-        """See ``Luns``. A call that is cancelled leaves the gate open."""
+        """See ``Luns``."""
         await self._state.apply_faults("luns.close_gate")
-        await self._run(wwid, Request(kind="close", host=self.link.address))
+        await self._write(wwid, Request(kind="close", host=self.link.address))
 
     async def open_gate(self, wwid: str) -> None:
         """See ``Luns``."""
         await self._state.apply_faults("luns.open_gate")
-        with self._edit(wwid) as (lun, host):
-            host.gate, host.gate_bytes = "open", lun.size_bytes
+        await self._write(wwid, Request(kind="open", host=self.link.address))
 
     async def remove_gate(self, wwid: str) -> None:
         """See ``Luns``."""
@@ -357,7 +357,6 @@ class FakeLuns:
             with self.link.edit(wwid) as lun:
                 if found := lun.requests.get(number):
                     found.is_awaited = False
-                    found.result = found.result or ("killed" if found.kind == "close" else "")
         return found.result if found else "killed"
 
     async def _wait(self, wwid: str, is_over: Callable[[FakeLun], bool], *, has_limit: bool = True) -> None:

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.parsing.units import MIB
 
 EXTENT_BYTES: Final = 4 * MIB
+_RESERVED_BYTES: Final = 24 * MIB  # for the metadata and the notes
 Extents = list[tuple[int, int]]  # ranges, each with its first extent and the one after its last
 
 
@@ -52,8 +53,8 @@ class Group(msgspec.Struct, kw_only=True):
 
     @property
     def capacity_bytes(self) -> int:
-        """Return the space for volumes. The metadata and the notes take that of one extent."""
-        return (self.device_bytes // EXTENT_BYTES - 1) * EXTENT_BYTES
+        """Return the space for volumes."""
+        return (self.device_bytes - _RESERVED_BYTES) // EXTENT_BYTES * EXTENT_BYTES
 
     def free_extents(self) -> Extents:
         """Return what no volume has, in the order of the LUN."""

@@ -63,7 +63,7 @@ class Request(msgspec.Struct, kw_only=True, omit_defaults=True):
     stage no sooner than ``at_s``.
     """
 
-    kind: Literal["write", "fill", "metadata", "note", "register", "preempt", "reset", "close"]
+    kind: Literal["write", "fill", "metadata", "note", "register", "preempt", "reset", "close", "open"]
     host: str
     stage: Literal["program", "queued", "array"] = "program"
     at_s: float = 0

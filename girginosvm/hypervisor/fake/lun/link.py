@@ -269,6 +269,13 @@ class LunLink:
         for wwid in self._used_wwids():
             self.read(wwid)
 
+    def kill_closing(self) -> None:
+        """End the programs that close a gate, as the end of the agent does. The gate then stays open."""
+        for wwid in self._used_wwids():
+            with self.edit(wwid) as lun:
+                for request in lun.pending(self.address):
+                    request.result = "killed" if request.kind == "close" else ""
+
     def lose_power(self) -> None:
         """Let this host go off."""
         for wwid in self._used_wwids():

@@ -279,6 +279,7 @@ class FakeSharedPools(StorageLink):
     def restart_agent(self) -> None:
         """Forget what ends with the agent and its child processes."""
         self._state.agent = AgentMemory()
+        self.lun.kill_closing()
         self.close_disks(_TRIAL, is_clean=False)
 
     async def _ask(self, method: str, path: str) -> Servers:

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 # The errors of a pool whose disks cannot be seen now. Nothing in it counts as deleted, or as never created.
-POOL_AWAY_CODES: Final = frozenset({"pool-unavailable", "pool-unreadable", "volume-group-missing"})
+POOL_AWAY_CODES: Final = frozenset({"pool-unavailable", "pool-locked", "pool-unreadable", "volume-group-missing"})
 
 
 def accept_command(pool: str = "POOL", node: str = "NODE") -> str:

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host.pool_paths import lvm_pool
+from girginosvm.core.storage.pool_keys import NO_CRYPTSETUP, ClusterKeys
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
@@ -39,16 +40,21 @@ class DiskSurvey(msgspec.Struct, frozen=True, kw_only=True):
 
     disks: tuple[HostDisk, ...]
     has_lvm: bool = True
+    has_cryptsetup: bool = True
     volume_groups: tuple[str, ...] = ()
     needed: dict[str, Message] = {}
 
 
 class DiskOrder(msgspec.Struct, frozen=True):
-    """Gives disks, by their IDs, to the pool with this name. ``request`` stays the same when work is resumed."""
+    """Gives disks, by their IDs, to the pool with this name. ``request`` stays the same when work is resumed.
+
+    With ``encryption`` they are encrypted, unless the host has disks of the pool that are not.
+    """
 
     pool: str
     disks: tuple[str, ...]
     request: str
+    encryption: ClusterKeys | None = None
 
 
 def group_of(pool: str) -> str:
@@ -72,10 +78,12 @@ def has_volumes(pool: str, names: list[str]) -> Message:
     return phrase("volume group {group} still has logical volumes: {names}", group=group_of(pool), names=shown)
 
 
-def find_obstacle(survey: DiskSurvey, pool: str, ids: tuple[str, ...]) -> Message | None:
+def find_obstacle(survey: DiskSurvey, pool: str, ids: tuple[str, ...], *, encrypts: bool = False) -> Message | None:
     """Return why these disks cannot be given to a pool, or None. Disks that it has already are no obstacle."""
     if not survey.has_lvm:
         return NO_LVM
+    if encrypts and not survey.has_cryptsetup:
+        return NO_CRYPTSETUP
     if missing := sorted(set(ids) - {disk.id for disk in survey.disks}):
         return phrase("the disk {disk} is no longer connected", disk=missing[0])
     own = [disk for disk in survey.disks if disk.pool == pool]

@@ -5,8 +5,11 @@ from __future__ import annotations
 import os
 from typing import Final
 
+import msgspec
+
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.texts.messages import Message
 from girginosvm.hypervisor.fake.shared_storage.link import StorageLink
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.storage import lvm
@@ -106,6 +109,11 @@ class FakePlaces:
             records.pop(place, None)
             if marker is not None:
                 records[place] = marker
+
+    def lock_of(self, group: str) -> Message | None:
+        """See ``Places``."""
+        stored = self._state.section("locked_groups").get(group)
+        return msgspec.convert(stored, Message) if stored else None
 
     # For tests: changes from outside.
 

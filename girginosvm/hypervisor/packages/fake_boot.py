@@ -15,6 +15,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.pools import FakePlaces
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.pool_disks.fake_encryption import FakeLuks
 
 _BY_HAND: Final = "until_boot"
 
@@ -49,6 +50,7 @@ def lose_power(state: FakeHostState) -> None:
         for record in records.values():  # libvirt forgets why a domain is off
             record.update(power=PowerState.STOPPED.value, reason="unknown")
     FakeReplicas(state).lose_power()
+    FakeLuks(state).lose_power()
     forget_network(state)
     with state.edit("encryption") as encryption:
         encryption.update(drops_clear_text=False, spec=None)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -12,10 +14,11 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.storage.pool_disks import DATA_PERCENT, THIN_POOL
 from girginosvm.hypervisor.disks import guest_devices
-from girginosvm.hypervisor.process import run_checked
+from girginosvm.hypervisor.process import run, run_checked
 from girginosvm.hypervisor.storage import lvm
 
 Row = dict[str, str]
+_DEVICES_FILE: Final = Path("/etc/lvm/devices/system.devices")
 _EXTENT_BYTES: Final = 4 * MIB
 _MAX_METADATA_BYTES: Final = 15 * GIB
 # The metadata can address 63 TiB in chunks of 256 KiB. Larger pools get larger chunks, so that they can still grow.
@@ -38,6 +41,15 @@ async def report(program: str, fields: str, *arguments: str) -> list[Row]:
 def only_on(paths: Sequence[str]) -> tuple[str, str]:
     """Return the option with which LVM reads exactly these disks, whatever its devices file says."""
     return "--devices", ",".join(paths)
+
+
+async def list_in_devices_file(paths: Sequence[str]) -> None:
+    """Let LVM see these disks after a new installation. A host without a devices file must not get one."""
+    if await asyncio.to_thread(_DEVICES_FILE.exists):
+        listed = await asyncio.to_thread(_DEVICES_FILE.read_text, errors="replace")
+        for path in paths:
+            if Path(path).name not in listed:
+                await run("lvmdevices", "--adddev", path)
 
 
 async def volumes_with_data(group: str, paths: Sequence[str]) -> list[str]:

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import lvm_names, place_of
 from girginosvm.core.host.pool_types import PoolHistory, accept_command
+from girginosvm.core.texts.messages import Message
 from girginosvm.hypervisor.storage import lvm
 
 # Recorded in place of a marker: the host has used the pool with an earlier release, and has not seen it since.
@@ -42,6 +43,10 @@ class Places(Protocol):
         """Record a marker durably. None deletes the record."""
         ...
 
+    def lock_of(self, group: str) -> Message | None:
+        """Return why the encrypted disks of a volume group are locked, or None."""
+        ...
+
 
 class KnownPools:
     """Guards the calls of the driver ``Volumes``. Each ``path`` is that of a pool, or the directory of a disk."""
@@ -50,8 +55,9 @@ class KnownPools:
         self._places = places
 
     async def require(self, path: str) -> None:
-        """Raise HostError ``pool-unavailable`` or ``volume-group-missing`` unless the disks of the pool can be seen."""
+        """Raise HostError with one of ``POOL_AWAY_CODES`` unless the disks of the pool can be seen."""
         place = place_of(path)
+        self._require_unlocked(place)
         recorded = self._places.recorded_marker(place)
         group, _ = lvm_names(place)
         if recorded == _GONE or (recorded is None and not group):
@@ -65,6 +71,7 @@ class KnownPools:
     async def recognize(self, path: str, history: PoolHistory | None) -> None:
         """Create and record a new pool, or record one of an earlier release. Raises as ``require`` does."""
         place = place_of(path)
+        self._require_unlocked(place)  # a locked pool is neither new, nor lost, nor to be accepted
         recorded = self._places.recorded_marker(place)
         if history is not None and history.is_accepted:
             await self._accept(place)
@@ -74,6 +81,10 @@ class KnownPools:
             await self._identify(place, history, is_awaited=recorded == _AWAITED)
         else:
             await self.require(place)
+
+    def _require_unlocked(self, place: str) -> None:
+        if (group := lvm_names(place)[0]) and (error := self._places.lock_of(group)):
+            raise HostError("pool-locked", error)
 
     async def _identify(self, place: str, history: PoolHistory, *, is_awaited: bool) -> None:
         """Record a pool that has no marker on record.

@@ -7,10 +7,40 @@ import hashlib
 from collections.abc import Callable
 from pathlib import Path
 
+import msgspec
+
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.pool_paths import DATA_DIRECTORY
 from girginosvm.core.system.durable_files import fsync_path, write_file
+from girginosvm.core.texts.messages import Message
 from girginosvm.hypervisor.storage.pool_drivers import PoolDriver
+
+
+class LockRecords:
+    """Says for each volume group on encrypted disks why it is locked. The files are below /run, for all processes."""
+
+    def __init__(self, root: Path) -> None:
+        self._directory = root / "run/girginosvm/locked-pools"
+
+    def read(self, group: str) -> Message | None:
+        """Return the description of the error, or None if the group is not known to be locked."""
+        try:
+            return msgspec.json.decode((self._directory / group).read_bytes(), type=Message)
+        except OSError:
+            return None
+
+    def write(self, group: str, error: Message | None) -> None:
+        """Replace the record of a group. None deletes it."""
+        file, new = self._directory / group, self._directory / f".{group}"
+        try:
+            if error is None:
+                file.unlink(missing_ok=True)
+            else:
+                self._directory.mkdir(parents=True, exist_ok=True)
+                new.write_bytes(msgspec.json.encode(error))
+                new.replace(file)
+        except OSError as failure:
+            raise disk_error("pool-unwritable", str(file), failure) from failure
 
 
 class HostPlaces:
@@ -22,6 +52,7 @@ class HostPlaces:
     def __init__(self, root: Path, driver: Callable[[str], PoolDriver]) -> None:
         self._driver = driver
         self._records = root / DATA_DIRECTORY.lstrip("/") / "pools"
+        self._locks = LockRecords(root)
 
     async def read_marker(self, place: str) -> str | None:
         """See ``Places``."""
@@ -58,6 +89,10 @@ class HostPlaces:
             with contextlib.suppress(OSError):  # an empty record would keep the node from deleting disks to make room
                 record.unlink()
             raise disk_error("pool-unwritable", str(record), error) from error
+
+    def lock_of(self, group: str) -> Message | None:
+        """See ``Places``."""
+        return self._locks.read(group)
 
     def _record_of(self, place: str) -> Path:
         return self._records / hashlib.sha256(place.encode()).hexdigest()[:32]

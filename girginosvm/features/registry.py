@@ -132,6 +132,7 @@ FEATURES: Final = (
     "access.vm_defaults.feature",
     "backup.vm_summary.feature",
     "storage.lun_pool.feature",
+    "storage.pool_encryption.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

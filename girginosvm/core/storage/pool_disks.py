@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.pool_paths import lvm_pool
+from girginosvm.core.host.pool_paths import lvm_names, lvm_pool
 from girginosvm.core.storage.pool_keys import NO_CRYPTSETUP, ClusterKeys
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -65,6 +65,12 @@ def group_of(pool: str) -> str:
 def path_of(pool: str) -> str:
     """Return the path of the pool with this name."""
     return lvm_pool(group_of(pool), THIN_POOL)
+
+
+def name_at(path: str) -> str:
+    """Return the name with which the pool at this path was created on empty disks; empty if it was not."""
+    group = lvm_names(path)[0]
+    return group.removeprefix(GROUP_PREFIX) if group.startswith(GROUP_PREFIX) else ""
 
 
 def given_to(pool: str) -> Message:

@@ -49,6 +49,7 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.health import feature as storage_health
 from girginosvm.features.storage.image.reconciler import ImageReconciler
 from girginosvm.features.storage.pool.local_pools import identify_pools
+from girginosvm.features.storage.pool_encryption.unlocking import unlock_at_start
 from girginosvm.features.vm.boot_wait.start_gate import start_gate
 from girginosvm.http.app import create_app
 from girginosvm.http.certificates.challenge_responder import ChallengeResponder
@@ -208,6 +209,7 @@ class Agent:
             self._controllers.start(group, update.MANIFEST.reconcilers(context))
             self._controllers.start(group, host_run.MANIFEST.reconcilers(context))
         else:
+            await unlock_at_start(context)
             await identify_pools(context)
             await remember_reported_kvm(context)
         if starts_vms_early:

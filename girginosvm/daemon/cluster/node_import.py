@@ -21,7 +21,7 @@ from girginosvm.daemon.cluster.returning_host import Origin, read_origin, settin
 from girginosvm.features.administration.join.commands import JoinVm
 from girginosvm.features.administration.join.conflicts import cluster_network_name
 from girginosvm.features.administration.join.export import joining_vms
-from girginosvm.features.administration.join.pools import describe_pool, pool_command, shared_pools_to_import
+from girginosvm.features.administration.join.pools import describe_pool, has_encrypted_disks, pool_command, pool_keys_to_import, shared_pools_to_import
 from girginosvm.features.administration.join.remains import remaining_disks
 from girginosvm.features.administration.join.returning_settings import ReturnSettings
 from girginosvm.features.backup.cluster_restore.copies import ReturnCopy
@@ -43,6 +43,7 @@ from girginosvm.features.storage.image.commands import RecordImage
 from girginosvm.features.storage.image.service import file_name
 from girginosvm.features.storage.pool.commands import AddPool, ImportDisk
 from girginosvm.features.storage.pool.records import is_shared_path
+from girginosvm.features.storage.pool_encryption.commands import StorePoolKey
 from girginosvm.features.storage.shared_pool.commands import StoreSharedPool
 from girginosvm.features.vm.snapshot.clone import WaitForDisksTask
 from girginosvm.features.vm.vm.options import PLATFORM
@@ -50,7 +51,7 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
 _ImportCommand = (
-    AddPool | StoreSharedPool | AddNetwork | RecordImage | JoinVm | ImportDisk | ReturnSettings | ReturnCopy
+    AddPool | StorePoolKey | StoreSharedPool | AddNetwork | RecordImage | JoinVm | ImportDisk | ReturnSettings | ReturnCopy
 )
 _PERMANENT_ERRORS: Final = (Conflict, Invalid, NotFound, SafetyCheckFailed)  # a retry would be refused, too
 _EXISTING_CODES: Final = ("pool-exists", "network-exists", "image-exists", "vm-brought", "disk-brought")
@@ -79,6 +80,7 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
     origin: Origin = Origin()
     is_returning: bool = False  # the cluster is that of ``origin``, and was restored from a backup
     shared_pools: tuple[StoreSharedPool, ...] = ()
+    pool_keys: tuple[StorePoolKey, ...] = ()
 
 
 def previous_archive(path: Path) -> str:
@@ -135,6 +137,7 @@ def build_import_plan(
     plan = ImportPlan(
         pools=_pools_to_import(reader, node, vms),
         shared_pools=shared_pools_to_import(reader, _select_pools(reader, node, vms), decrypt),
+        pool_keys=pool_keys_to_import(reader, _select_pools(reader, node, vms), node, decrypt),
         networks=tuple(_add_network(network) for network in all_networks(reader) if network.name in used_networks),
         images=tuple(_record_image(row, node) for row in _select_images(reader, node)),
         vms=vms,
@@ -255,8 +258,9 @@ def _used_networks(vms: tuple[JoinVm, ...]) -> set[str]:
 
 
 def _select_pools(reader: Reader, node: str, vms: tuple[JoinVm, ...]) -> list[dict[str, Any]]:
-    """The pools that have disks on the node, and those that other rows of its VMs need."""
+    """The pools that have disks on the node, its encrypted ones, and those that other rows of its VMs need."""
     names = [row.pool for vm in vms for row in vm.rows] + [disk.pool for disk in remaining_disks(reader, node)]
+    names += [row["name"] for row in reader.all("SELECT * FROM pool ORDER BY id") if has_encrypted_disks(reader, row, node)]
     needed = msgspec.json.encode(names).decode()
     return reader.all(
         "SELECT * FROM pool WHERE id IN (SELECT vm_disk.pool FROM vm_disk JOIN vm ON vm.id = vm_disk.vm "
@@ -293,7 +297,8 @@ async def import_node(
     networks = (msgspec.structs.replace(network, node=network.node and node) for network in known)
     origin = import_plan.origin if import_plan.is_returning else None
     settings = settings_commands(origin, node, name) if origin else ()
-    shared: tuple[_ImportCommand, ...] = (*settings, *import_plan.pools, *import_plan.shared_pools, *networks)
+    pools: tuple[_ImportCommand, ...] = (*import_plan.pools, *import_plan.pool_keys, *import_plan.shared_pools)
+    shared: tuple[_ImportCommand, ...] = (*settings, *pools, *networks)
     for command in shared:
         await _propose_once(propose, command, log)
     for image in import_plan.images:

@@ -131,7 +131,7 @@ class LibvirtHost:
         self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(LibvirtGuestProbes(self._connection), "guest_probes")
         self.disks: Disks = with_failpoints(HostDisks(runtime_dir), "disks")
-        self.pool_disks: PoolDisks = with_failpoints(HostPoolDisks(root), "pool_disks")
+        self.pool_disks: PoolDisks = with_failpoints(HostPoolDisks(Path(root)), "pool_disks")
         self.passthrough: Passthrough = with_failpoints(SysfsPassthrough(), "passthrough")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(

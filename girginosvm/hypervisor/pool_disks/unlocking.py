@@ -135,7 +135,7 @@ class Unlocker:
         else:
             state = Encryption(host=self._luks.host_id())
             self._luks.record_lock(cluster.pool, None)
-        if (state.is_ready and state.host_key != "missing") or (not disks and place == "missing"):
+        if state.is_ready or (not disks and place == "missing"):
             self._known[cluster.pool] = _Known(cluster, place, disks, state)
         return state
 

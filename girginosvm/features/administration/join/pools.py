@@ -5,8 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.storage.pool_disks import name_at
+from girginosvm.core.storage.pool_keys import key_id
 from girginosvm.features.cluster.membership.responses import ImportedPool
 from girginosvm.features.storage.pool.commands import AddPool
+from girginosvm.features.storage.pool_encryption import records as encrypted
+from girginosvm.features.storage.pool_encryption.commands import StorePoolKey
 from girginosvm.features.storage.shared_pool.commands import StoreSharedPool
 from girginosvm.features.storage.shared_pool.records import find_shared_pool, storage_of
 from girginosvm.state.reader import Reader
@@ -29,6 +33,20 @@ def pool_command(row: Row) -> AddPool:
         thin_pool=thin_pool,
         reserve_percent=row["reserve_percent"],
     )
+
+
+def has_encrypted_disks(reader: Reader, row: Row, node: str) -> bool:
+    """Return whether a node may have encrypted disks of a pool. It brings such a pool along even if that is empty."""
+    return encrypted.find_on_node(reader, name_at(row["path"]), node) is not None
+
+
+def pool_keys_to_import(
+    reader: Reader, rows: Iterable[Row], node: str, decrypt: Callable[[str], str]
+) -> tuple[StorePoolKey, ...]:
+    """Return the commands for the keys of the node's encrypted pools, which may be locked while it joins."""
+    names = sorted({name_at(row["path"]) for row in rows if has_encrypted_disks(reader, row, node)})
+    keys = ((name, key) for name in names for key in encrypted.keys_of(reader, name, decrypt))
+    return tuple(StorePoolKey(name=name, key_id=key_id(key), key=key) for name, key in keys)
 
 
 def shared_pools_to_import(

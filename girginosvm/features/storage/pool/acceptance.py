@@ -6,6 +6,7 @@ from girginosvm.core.action import Command, Query, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.storage.disks import is_drbd_device_sql
+from girginosvm.core.storage.pool_keys import unlock_command
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -14,6 +15,7 @@ from girginosvm.features.storage.pool.responses import AcceptancePreview, DiskAt
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_LOST: Final = 5000  # as many as fit into a command
 # The disks that a node has in the pools at a path.
@@ -32,6 +34,15 @@ def _require_problem(db: Reader | Tx, pool_id: str, node_id: str) -> None:
     if not db.value("SELECT problem FROM pool_found WHERE pool = ? AND node = ?", (pool.id, node.id)):
         detail = phrase("storage pool {pool} has no problem on node {node}", pool=pool.name, node=node.name)
         raise Conflict("pool-healthy", detail, hint="girginosvm storage pool list")
+    _require_not_locked(db, pool.id, node.id)
+
+
+@since(level=5)
+def _require_not_locked(db: Reader | Tx, pool_id: str, node_id: str) -> None:
+    if db.one("SELECT 1 FROM pool_found WHERE pool = ? AND node = ? AND problem_code = 'pool-locked'", (pool_id, node_id)):
+        pool, node = get_pool(db, pool_id).name, nodes.node_name(db, node_id)
+        detail = phrase("storage pool {pool} is locked on node {node}; unlock it first", pool=pool, node=node)
+        raise Conflict("pool-locked", detail, hint=unlock_command(pool, node))
 
 
 @action(

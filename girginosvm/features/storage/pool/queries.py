@@ -16,6 +16,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool import records
 from girginosvm.features.storage.pool.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
 from girginosvm.features.storage.pool.service import get_pool, holds_snapshots, pool_capacity
+from girginosvm.features.storage.pool_encryption.records import host_key_of, is_encrypted
 from girginosvm.features.storage.shared_pool import service as shared_pools
 from girginosvm.features.storage.shared_pool.records import find_shared_pool
 from girginosvm.features.storage.shared_pool.responses import describe
@@ -53,6 +54,7 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
     pool: str
     node: str
     node_name: str
+    path: str
     capacity_bytes: int
     free_bytes: int
     booked_bytes: int
@@ -74,7 +76,8 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
     for row in reader.load(
         _ReportedSpace,
         "SELECT f.*, ifnull(node.name, f.node) AS node_name, ifnull(booked_bytes, 0) AS booked_bytes, lost_at_ms, "
-        "paths, paths_up FROM pool_found f LEFT JOIN lun_node u ON u.pool = f.pool AND u.node = f.node "
+        "paths, paths_up, pool.path FROM pool_found f JOIN pool ON pool.id = f.pool "
+        "LEFT JOIN lun_node u ON u.pool = f.pool AND u.node = f.node "
         "LEFT JOIN shared_pool_node s ON s.pool = f.pool AND s.node = f.node "
         "LEFT JOIN node ON node.id = f.node LEFT JOIN pool_load l ON l.pool = f.pool AND l.node = f.node "
         f"WHERE f.pool IN ({marks}) ORDER BY node_name, f.node, f.pool",
@@ -92,6 +95,7 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
                 lost_at=rfc3339(row.lost_at_ms) if row.lost_at_ms else None,
                 paths=row.paths,
                 paths_up=row.paths_up,
+                encryption=host_key_of(reader, row.path, row.node),
             )
         )
     return by_pool
@@ -116,6 +120,7 @@ def to_response(reader: Reader, row: _ListedPool, nodes: list[PoolOnNode]) -> Po
         path=row.path,
         reserve_percent=row.reserve_percent,
         overcommit_percent=row.overcommit_percent,
+        encrypted=is_encrypted(reader, row),
         capacity_bytes=row.capacity_bytes,
         free_bytes=row.free_bytes,
         booked_bytes=row.booked_bytes,
@@ -144,7 +149,7 @@ def _for_projects(pool: Pool) -> Pool:
     """Return what a user of single projects learns about a pool: its name, kind and space, but not where it is."""
     shown = ("id", "name", "kind", "reserve_percent", "overcommit_percent", "available_bytes", "largest_disk_bytes")
     sizes = ("capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes")
-    values = {name: getattr(pool, name) for name in (*shown, *sizes, "health")}
+    values = {name: getattr(pool, name) for name in (*shown, *sizes, "health", "encrypted")}
     return Pool(**values, path="", nodes=[], problem=pool.problem and _PROBLEM_FOR_PROJECTS)
 
 

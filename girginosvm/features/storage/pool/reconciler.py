@@ -114,7 +114,7 @@ class StorageReconciler:
         self._last_pools, self._last_bookings = {pool.id for pool, _ in pools}, bookings
         if not await self._delete_disks(queue, active, codes):
             return _RETRY_S
-        return _AWAY_RETRY_S if "pool-unavailable" in codes.values() else None
+        return _AWAY_RETRY_S if {"pool-unavailable", "pool-locked"} & set(codes.values()) else None
 
     async def _delete_disks(self, queue: WorkQueue, active: frozenset[str], codes: dict[str, str]) -> bool:
         """Start the deletions that users have asked for, and return whether none has to be tried again.

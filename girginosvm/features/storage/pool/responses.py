@@ -2,12 +2,17 @@
 
 import msgspec
 
+from girginosvm.core.storage.pool_keys import KeyPlace
 from girginosvm.features.storage.shared_pool.responses import SharedPoolDetails
 
 
 class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
     """A storage pool on one node. ``booked_bytes``: provisioned to disks. ``problem_code`` is pool-unavailable if the
-    pool is not mounted, or its disk was replaced. ``heard``: false if the figures are only the last known ones."""
+    pool is not mounted, or its disk was replaced. ``heard``: false if the figures are only the last known ones.
+
+    ``encryption``: where the host keeps the key of an encrypted pool (tpm or file), or missing if it has none that
+    works. While the pool is locked, ``problem_code`` is pool-locked.
+    """
 
     node: str
     capacity_bytes: int
@@ -19,6 +24,7 @@ class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
     lost_at: str | None = None  # since when the node does not reach a shared pool
     paths: int | None = None  # to a LUN
     paths_up: int | None = None
+    encryption: KeyPlace = ""
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,6 +46,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     reserve_percent: int
     overcommit_percent: int = 100
+    encrypted: bool = False  # on all nodes that have it
     capacity_bytes: int
     free_bytes: int
     booked_bytes: int

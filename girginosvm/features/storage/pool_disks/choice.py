@@ -39,13 +39,13 @@ def group_by_node(choices: Sequence[str], names: Mapping[str, str]) -> dict[str,
     return by_node
 
 
-def choose(node: str, survey: DiskSurvey, texts: Sequence[str], pool: str, *, is_new: bool) -> list[HostDisk]:
+def choose(node: str, survey: DiskSurvey, texts: Sequence[str], pool: str, *, is_new: bool, encrypts: bool = False) -> list[HostDisk]:
     """Return the disks of one node with these names, IDs or serial numbers, each once, if the pool can get them."""
     disks = {disk.id: disk for disk in (_find(node, survey, text) for text in texts)}
     if is_new and any(disk.pool == pool for disk in survey.disks):
         reason = phrase("a removed storage pool {name} still has disks", name=pool)
         raise refusal(node, reason, f"girginosvm storage pool release {pool}")
-    if obstacle := find_obstacle(survey, pool, tuple(disks)):
+    if obstacle := find_obstacle(survey, pool, tuple(disks), encrypts=encrypts):
         raise refusal(node, obstacle)
     return list(disks.values())
 

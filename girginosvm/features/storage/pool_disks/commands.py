@@ -1,16 +1,20 @@
 """These commands start and end the work of nodes on their disks. Users send the requests in ``requests.py``."""
 
+from collections.abc import Sequence
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import Name, field
-from girginosvm.core.storage.pool_disks import path_of
+from girginosvm.core.storage.pool_disks import name_at, path_of
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.storage.pool.service import get_pool, insert_pool
 from girginosvm.features.storage.pool_disks import records
 from girginosvm.features.storage.pool_disks.records import DiskWork
+from girginosvm.features.storage.pool_encryption import records as encrypted
+from girginosvm.features.storage.pool_encryption import service as encryption
 from girginosvm.state.tx import Tx
 
 _Disks = Annotated[tuple[str, ...], field("IDs of disks.", min_length=1)]
@@ -28,7 +32,7 @@ def _store_work(tx: Tx, name: str, pool: str, operation: str, disks: dict[str, t
     summary="Give disks that their nodes have found empty to a storage pool",
     audit="give disks to storage pool {name}",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
 )
 class StorePoolDisks(Command, frozen=True, kw_only=True):
     """Each node examines its disks again before it writes to them."""
@@ -37,6 +41,11 @@ class StorePoolDisks(Command, frozen=True, kw_only=True):
     disks: Annotated[dict[str, _Disks], field("IDs of the disks, by the ID of their node.", min_length=1)]
     pool: Annotated[str, field("ID of the pool; empty: create it.", max_length=64)] = ""
     reserve_percent: Annotated[int, field("Reserve of a new pool, in percent.", ge=0, le=90)] = 5
+    key_id: Annotated[str, field("Tells `key` from other keys.", max_length=64, since=2)] = ""
+    key: Annotated[str, field("The cluster's key, if a new pool is encrypted.", secret="seal", max_length=256, since=2)] = ""
+
+    def needs_version(self) -> int:
+        return 2 if self.key else 1  # without its key, the pool would be made in clear text
 
     def apply(self, tx: Tx) -> dict[str, str]:
         name, pool = self.name, self.pool
@@ -46,6 +55,9 @@ class StorePoolDisks(Command, frozen=True, kw_only=True):
             records.require_new(tx, name)
             pool = insert_pool(tx, name, path_of(name), self.reserve_percent)
             tx.event("pool.added", "pool", pool, event_text("pool.added", name=name, path=path_of(name)))
+            if self.key:
+                encryption.store_key(tx, name, self.key_id, self.key)
+        encryption.expect_disks(tx, name, self.disks)
         operation = operations.start(
             tx, kind="pool.build", resource="pool", subject_id=pool, name=name, node="", generation=1
         )
@@ -74,13 +86,34 @@ class StoreDiskRelease(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         records.require_removed(tx, self.name)
         records.require_idle(tx, self.name)
-        subject = tx.new_id()
-        operation = operations.start(
-            tx, kind="pool.release", resource="pool", subject_id=subject, name=self.name, node="", generation=1
-        )
-        _store_work(tx, self.name, subject, operation, dict.fromkeys(self.nodes, ()))
+        subject, operation = _start_release(tx, self.name, self.nodes)
         tx.event("pool.release-asked", "pool", subject, event_text("pool.release-asked", name=self.name))
         return {"name": self.name, "operation": operation}
+
+
+def _start_release(tx: Tx, name: str, node_ids: Sequence[str]) -> tuple[str, str]:
+    """Return the subject and the ID of the new operation."""
+    subject = tx.new_id()
+    operation = operations.start(
+        tx, kind="pool.release", resource="pool", subject_id=subject, name=name, node="", generation=1
+    )
+    _store_work(tx, name, subject, operation, dict.fromkeys(node_ids, ()))
+    return subject, operation
+
+
+def erase_keys(tx: Tx, removed: Pool) -> dict[str, str]:
+    """Let the nodes erase the disks of an encrypted pool that was just removed. Returns what the answer says of it."""
+    name = name_at(removed.path)
+    if not encrypted.has_keys(tx, name) or records.user_of_group(tx, name):
+        return {}
+    if not (node_ids := encrypted.nodes_of(tx, name)):
+        encryption.forget_disks(tx, name, "")
+        return {"keys": "erased"}
+    for earlier in tx.column("SELECT DISTINCT pool FROM pool_disk_work WHERE name = ? ORDER BY pool", (name,)):
+        reason = phrase("the storage pool was removed")
+        operations.overtake(tx, earlier, reason.text, reason)
+    tx.execute("DELETE FROM pool_disk_work WHERE name = ?", (name,))
+    return {"keys": "erased", "operation": _start_release(tx, name, node_ids)[1]}
 
 
 @action(
@@ -107,6 +140,9 @@ class ReportDiskWork(Command, frozen=True, kw_only=True):
 
 def _end_work(tx: Tx, operation: str, node: str, code: str, problem: str) -> None:
     """End the work of one node, and the operation with that of the last one."""
+    sql = "SELECT name FROM pool_disk_work WHERE operation = ? AND node = ? AND disks = '' AND NOT has_ended"
+    if not code and (released := tx.value(sql, (operation, node))):
+        encryption.forget_disks(tx, released, node)
     tx.execute(
         "UPDATE pool_disk_work SET has_ended = 1, problem_code = ?, problem = ? "
         "WHERE operation = ? AND node = ? AND NOT has_ended",

@@ -7,11 +7,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Conflict, NotFound, Problem
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.host.pool_types import accept_command
 from girginosvm.core.storage.pool_disks import DiskSurvey, HostDisk, group_of
+from girginosvm.core.storage.pool_keys import key_id, new_key, unlock_command
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.cluster.node.service import get_node, node_names, stale_nodes
@@ -22,6 +25,7 @@ from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.storage.pool_disks import choice, records, requests
 from girginosvm.features.storage.pool_disks.commands import StoreDiskRelease, StorePoolDisks
 from girginosvm.features.storage.pool_disks.responses import NodeDisk, NodeDisks, PlannedPoolDisk, PoolDiskPlan
+from girginosvm.features.storage.pool_encryption import records as encrypted
 from girginosvm.state.reader import Reader
 
 Chosen = dict[str, list[HostDisk]]  # by the ID of their node
@@ -89,36 +93,43 @@ def _to_row(reader: Reader, node: str, disk: HostDisk) -> NodeDisk:
     )
 
 
-def _check_pool(reader: Reader, name: str, pool: str, nodes: Iterable[str]) -> str:
-    """Raise a problem unless the existing ``pool``, or else a new one ``name``, can get disks. Returns its name."""
+def _check_pool(reader: Reader, name: str, pool: str, nodes: Iterable[str], *, encrypt: bool) -> tuple[str, bool]:
+    """Raise a problem unless the existing ``pool``, or else a new one ``name``, can get disks.
+
+    Returns its name, and whether they are encrypted.
+    """
     encode_for_level(StorePoolDisks(name=name, disks={}), reader.level)
     if not pool:
+        encode_for_level(AddPool(name=name, encrypt=encrypt), reader.level)
         records.require_new(reader, name)
-        return name
+        return name, encrypt
     row = get_pool(reader, pool)
     records.require_extensible(reader, row)
-    sql = "SELECT 1 FROM pool_found WHERE pool = ? AND node = ? AND problem_code = 'pool-unavailable'"
-    if lacking := [node_names(reader)[node] for node in nodes if reader.one(sql, (pool, node))]:
+    sql = "SELECT 1 FROM pool_found WHERE pool = ? AND node = ? AND problem_code = ?"
+    if locked := [node_names(reader)[node] for node in nodes if reader.one(sql, (pool, node, "pool-locked"))]:
+        detail = phrase("storage pool {pool} is locked on node {node}; unlock it first", pool=row.name, node=locked[0])
+        raise Conflict("pool-locked", detail, hint=unlock_command(row.name, locked[0]))
+    if lacking := [node_names(reader)[node] for node in nodes if reader.one(sql, (pool, node, "pool-unavailable"))]:
         detail = phrase(
             "the former disks of this pool are missing on node {node}; accept their loss first", node=lacking[0]
         )
         raise Conflict("pool-unavailable", detail, hint=accept_command(row.name, lacking[0]))
-    return row.name
+    return row.name, all(encrypted.is_encrypted(reader, row, node) for node in nodes)
 
 
 async def _choose(
-    context: NodeContext, actor: Actor, choices: Sequence[str], *, name: str = "", pool: str = ""
-) -> tuple[str, Chosen]:
-    """Return the name of the pool and the disks that it would get. Raises the first obstacle."""
+    context: NodeContext, actor: Actor, choices: Sequence[str], *, name: str = "", pool: str = "", encrypt: bool = False
+) -> tuple[str, Chosen, bool]:
+    """Return the name of the pool, the disks that it would get, and whether encrypted. Raises the first obstacle."""
     names, chosen = await context.read(node_names), {}
     wanted = choice.group_by_node(choices, names)
-    name = await context.read(partial(_check_pool, name=name, pool=pool, nodes=wanted))
+    name, encrypts = await context.read(partial(_check_pool, name=name, pool=pool, nodes=wanted, encrypt=encrypt))
     for node, answer in (await _ask_nodes(context, wanted, actor)).items():
         if isinstance(answer, Problem):
             raise answer
-        chosen[node] = choice.choose(names[node], answer, wanted[node], name, is_new=not pool)
+        chosen[node] = choice.choose(names[node], answer, wanted[node], name, is_new=not pool, encrypts=encrypts)
     choice.require_separate(chosen)
-    return name, chosen
+    return name, chosen, encrypts
 
 
 def _ids(chosen: Chosen) -> dict[str, tuple[str, ...]]:
@@ -136,19 +147,20 @@ def _to_plan(name: str, chosen: Chosen, names: Mapping[str, str], not_asked: Seq
 
 async def preview_disks(context: NodeContext, request: requests.PreviewPoolDisks, actor: Actor) -> PoolDiskPlan:
     """See ``PreviewPoolDisks``."""
-    name, chosen = await _choose(context, actor, request.disks.split(","), name=request.name, pool=request.pool)
-    return _to_plan(name, chosen, await context.read(node_names))
+    name, chosen, encrypts = await _choose(context, actor, request.disks.split(","), name=request.name, pool=request.pool, encrypt=request.encrypt)
+    return replace(_to_plan(name, chosen, await context.read(node_names)), encrypted=encrypts)
 
 
 async def add_pool_on_disks(context: NodeContext, request: AddPool, actor: Actor) -> StorePoolDisks:
     """Return the command for a new pool whose disks are all empty."""
-    name, chosen = await _choose(context, actor, request.disks, name=request.name)
-    return StorePoolDisks(name=name, disks=_ids(chosen), reserve_percent=request.reserve_percent)
+    name, chosen, encrypts = await _choose(context, actor, request.disks, name=request.name, encrypt=request.encrypt)
+    command = StorePoolDisks(name=name, disks=_ids(chosen), reserve_percent=request.reserve_percent)
+    return replace(command, key=(key := new_key()), key_id=key_id(key)) if encrypts else command
 
 
 async def extend_pool(context: NodeContext, request: requests.ExtendPool, actor: Actor) -> dict[str, str]:
     """See ``ExtendPool``."""
-    name, chosen = await _choose(context, actor, request.disks, pool=request.pool)
+    name, chosen, _ = await _choose(context, actor, request.disks, pool=request.pool)
     return dict(await propose_as_user(StorePoolDisks(name=name, pool=request.pool, disks=_ids(chosen))))
 
 
@@ -157,12 +169,13 @@ async def _find_leftovers(context: NodeContext, name: str, actor: Actor) -> tupl
     await context.read(partial(records.require_removed, name=name))
     await context.read(partial(records.require_idle, name=name))
     names, found, problems = await context.read(node_names), {}, {}
+    with_keys = await context.read(partial(encrypted.nodes_of, name=name))  # even if their disks are gone
     for node, answer in (await _ask_nodes(context, names, actor)).items():
         if isinstance(answer, Problem):
             problems[names[node]] = answer
         elif name in answer.needed:
             raise choice.refusal(names[node], answer.needed[name], "girginosvm explain disk-not-empty")
-        elif disks := [disk for disk in answer.disks if disk.pool == name]:
+        elif (disks := [disk for disk in answer.disks if disk.pool == name]) or node in with_keys:
             found[node] = disks
     if found:
         return found, sorted(problems)

@@ -17,6 +17,7 @@ from girginosvm.features.storage.pool.local_pools import load_pools
 from girginosvm.features.storage.pool_disks.commands import ReportDiskWork
 from girginosvm.features.storage.pool_disks.handlers import disks_of_vms
 from girginosvm.features.storage.pool_disks.records import DiskWork, require_removed
+from girginosvm.features.storage.pool_encryption import unlocking
 from girginosvm.state.reader import Reader
 
 _REPORT_TIMEOUT_S: Final = 30.0
@@ -56,7 +57,8 @@ class PoolDisksReconciler:
                 await self._build(work, vm_disks)
             else:
                 await context.read(partial(require_removed, name=work.name))
-                await context.host.pool_disks.release(work.name, vm_disks)
+                keys = (await unlocking.load_keys(context, work.name)).keys
+                await context.host.pool_disks.release(work.name, vm_disks, keys)
         except (HostError, InUse) as error:
             code, problem = error.code, error.detail[:1000]
         await context.propose(
@@ -67,10 +69,15 @@ class PoolDisksReconciler:
         context, path = self._context, path_of(work.name)
         pools = await context.read(partial(load_pools, context=context))
         has_volumes = any(history.disks for pool, history in pools if pool.path == path)
+        cluster = await unlocking.load_keys(context, work.name)
+        if cluster.keys:  # other nodes that see the same disks must know whose they are
+            await unlocking.report(context, work.name)
         if has_volumes:
             await self._require_not_lost(path)
-        order = DiskOrder(work.name, tuple(work.disks.split()), f"{work.operation} {work.node}")
-        await context.host.pool_disks.build(order, vm_disks)
+        request, encryption = f"{work.operation} {work.node}", cluster if cluster.keys else None
+        await context.host.pool_disks.build(DiskOrder(work.name, tuple(work.disks.split()), request, encryption), vm_disks)
+        if cluster.keys:
+            await unlocking.report(context, work.name)
         # The host may remember the volume group of an earlier pool with this name.
         await context.host.volumes.ensure_pool(path, None if has_volumes else PoolHistory(is_accepted=True))
         with contextlib.suppress(TimeoutError):
@@ -81,7 +88,7 @@ class PoolDisksReconciler:
         try:
             await self._context.host.volumes.ensure_pool(path)
         except HostError as error:
-            if error.code == "pool-unavailable":
+            if error.code in ("pool-unavailable", "pool-locked"):
                 raise
 
     async def _wait_for_report(self, work: DiskWork) -> None:

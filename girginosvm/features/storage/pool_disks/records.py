@@ -54,6 +54,10 @@ def require_new(db: Database, name: str) -> None:
         )
         raise Conflict("pool-exists", detail, hint=hint)
     require_idle(db, name)
+    if node := db.value("SELECT node FROM pool_encryption WHERE name = ? ORDER BY node", (name,)):
+        reason = phrase("a removed storage pool {name} still has disks", name=name)
+        detail = phrase("on node {node}, {reason}", node=node_name(db, node), reason=reason)
+        raise Conflict("pool-exists", detail, hint=f"girginosvm storage pool release {name}")
 
 
 def require_extensible(db: Database, pool: Pool) -> None:

@@ -49,6 +49,7 @@ class PreviewPoolDisks(AgentRequest, frozen=True, kw_only=True):
     disks: Annotated[str, field("Disks as NODE:DISK, separated by commas.", min_length=1, max_length=8000)]
     name: Annotated[Name, field("Name of the new pool, without `pool`.")] = "new"
     pool: Annotated[str, field("Existing pool, by name or ID.", resource="pool", max_length=63)] = ""
+    encrypt: Annotated[bool, field("The new pool is to be encrypted.")] = False
 
 
 @action(
@@ -63,7 +64,7 @@ class PreviewPoolDisks(AgentRequest, frozen=True, kw_only=True):
 class ExtendPool(AgentRequest, frozen=True, kw_only=True):
     """This works for a pool that was created with `--empty-disk`. A node that already has the pool enlarges it while
     its VMs run; any other node creates the pool. A disk cannot be removed from the pool again. The pool's present disks
-    are not changed.
+    are not changed. New disks of an encrypted pool are encrypted, too.
     """
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
@@ -96,7 +97,7 @@ class PreviewDiskRelease(AgentRequest, frozen=True, kw_only=True):
 class ReleasePoolDisks(AgentRequest, frozen=True, kw_only=True):
     """This works for a pool that was created with `--empty-disk`. Each reachable node deletes the pool's volume group.
     A node refuses that while the volume group has a logical volume besides the thin pool. The data is not securely
-    erased.
+    erased. The disks of an encrypted pool are released when it is deleted; use this if that has failed.
     """
 
     name: Annotated[Name, field("Name of the removed pool.")]

@@ -50,3 +50,4 @@ class PoolDiskPlan(msgspec.Struct, frozen=True, kw_only=True):
     volume_group: str
     disks: list[PlannedPoolDisk]
     not_asked: list[str] = []
+    encrypted: bool = False

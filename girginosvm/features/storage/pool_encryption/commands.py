@@ -45,7 +45,7 @@ class UnlockPool(Command, frozen=True, kw_only=True):
         if not records.has_keys(tx, name_at(pool.path)):
             detail = phrase("storage pool {name} is not encrypted, or this cluster has no key for it", name=pool.name)
             raise Conflict("pool-not-encrypted", detail, hint=f"girginosvm storage pool show {pool.name}")
-        if node.witness:
+        if tx.value("SELECT witness FROM member WHERE id = ?", (node.id,)):
             raise Conflict("pool-not-encrypted", phrase("node {node} is a witness, and has no pools", node=node.name))
         if nodes.unreachable_name(tx, node.id):  # it would unlock the disks in whatever machine has them later
             detail = phrase("cannot unlock storage pool {pool}: node {node} is unreachable", pool=pool.name, node=node.name)

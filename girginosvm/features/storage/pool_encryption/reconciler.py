@@ -50,7 +50,7 @@ class EncryptionReconciler:
         if state.is_ready != (name in self._ready):
             self._ready ^= {name}
             context.trigger("storage")
-        if await context.read(partial(unlocking.find_news, name=name, node=context.node, state=state, is_expected=False)):
+        if await context.read(partial(unlocking.find_news, name=name, node=context.node, state=state)):
             queue.keep_running(f"report {name}", partial(unlocking.report, context, name))
         if state.lacks_cluster_key and await context.read(partial(unlocking.can_store_keys, name=name)):
             queue.keep_running(f"key {name}", partial(unlocking.add_cluster_key, context, name))

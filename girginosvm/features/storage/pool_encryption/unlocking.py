@@ -50,10 +50,10 @@ async def unlock_at_start(context: NodeContext) -> None:
                     await unlock(context, name)
 
 
-def find_news(reader: Reader, name: str, node: str, state: Encryption, *, is_expected: bool) -> ReportEncryption | None:
-    """Return the report that the cluster lacks, or None. ``is_expected``: the node is about to get disks."""
+def find_news(reader: Reader, name: str, node: str, state: Encryption) -> ReportEncryption | None:
+    """Return the report that the cluster lacks, or None."""
     row, problem = records.find_on_node(reader, name, node), state.problem.text[:500] if state.problem else ""
-    if row is None and not ((state.host_key or is_expected) and can_store_keys(reader, name)):
+    if row is None and not (state.host_key and can_store_keys(reader, name)):
         return None
     if row and (row.host, row.host_key, row.problem) == (state.host, state.host_key, problem):
         return None
@@ -65,10 +65,10 @@ def can_store_keys(reader: Reader, name: str) -> bool:
     return reader.has_table("pool_key") and user_of_group(reader, name) is not None
 
 
-async def report(context: NodeContext, name: str, *, is_expected: bool = False) -> None:
+async def report(context: NodeContext, name: str) -> None:
     """Unlock a pool, and tell the cluster what has changed."""
     _, state = await unlock(context, name)
-    if news := await context.read(partial(find_news, name=name, node=context.node, state=state, is_expected=is_expected)):
+    if news := await context.read(partial(find_news, name=name, node=context.node, state=state)):
         await context.propose(news)
 
 

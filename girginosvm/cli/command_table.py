@@ -6071,11 +6071,12 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/pools',
         'kind': 'command',
         'summary': 'Create a storage pool: on empty disks, a directory, LVM, Ceph, NFS or a LUN',
-        'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify that only one of them can write to a disk. If a test fails, the pool is not created. `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each path, and one node fences another one. This kind is a preview: it was not tried on a real array.',
+        'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. With `--encrypt`, each host unlocks them at its boot, with a key that its TPM seals, or that is on its system disk. The cluster keeps a second key. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify that only one of them can write to a disk. If a test fails, the pool is not created. `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each path, and one node fences another one. This kind is a preview: it was not tried on a real array.',
         'positionals': ['name'],
         'examples': [
             'girginosvm storage pool create fast --path /srv/fast',
             'girginosvm storage pool create vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run',
+            'girginosvm storage pool create safe --empty-disk node1:sdc --encrypt',
             'girginosvm storage pool create fast --volume-group vg0 --thin-pool tp0',
             'girginosvm storage pool create ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE',
             'girginosvm storage pool create nas --nfs nas.example.com:/vms',
@@ -6088,6 +6089,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'thin_pool', 'help': 'Thin pool in the volume group; empty: each disk gets all of its space at once.', 'flag': 'thin-pool', 'type': 'str', 'default': ''},
             {'name': 'reserve_percent', 'help': "Part of the pool's space that is always kept free, in percent.", 'flag': 'reserve-percent', 'type': 'int', 'former_flag': 'reserve', 'default': 5},
             {'name': 'disks', 'help': 'Empty disk as NODE:DISK, by its name or ID in `node list --disks`.', 'flag': 'empty-disk', 'type': 'list', 'item': 'str', 'former_flag': 'disk', 'separated': True},
+            {'name': 'encrypt', 'help': 'Encrypt the empty disks with LUKS2.', 'flag': 'encrypt', 'type': 'bool', 'default': False},
             {'name': 'ceph_monitors', 'help': 'Monitors of Ceph: a list, or the file ceph.conf.', 'flag': 'ceph-monitors', 'type': 'str', 'default': ''},
             {'name': 'ceph_pool', 'help': 'Existing pool of Ceph, for this cluster alone.', 'flag': 'ceph-pool', 'type': 'str', 'default': ''},
             {'name': 'ceph_user', 'help': 'User of Ceph; empty: that of the keyring.', 'flag': 'ceph-user', 'type': 'str', 'default': ''},
@@ -6140,7 +6142,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/pools/{pool}/disks',
         'kind': 'command',
         'summary': 'Add empty disks to a storage pool',
-        'doc': "This works for a pool that was created with `--empty-disk`. A node that already has the pool enlarges it while its VMs run; any other node creates the pool. A disk cannot be removed from the pool again. The pool's present disks are not changed.",
+        'doc': "This works for a pool that was created with `--empty-disk`. A node that already has the pool enlarges it while its VMs run; any other node creates the pool. A disk cannot be removed from the pool again. The pool's present disks are not changed. New disks of an encrypted pool are encrypted, too.",
         'positionals': ['pool'],
         'examples': [
             'girginosvm storage pool extend vms --empty-disk node4:sdb',
@@ -6191,7 +6193,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/removed-pools/{name}/release',
         'kind': 'command',
         'summary': 'Make the disks of a removed storage pool empty again',
-        'doc': "This works for a pool that was created with `--empty-disk`. Each reachable node deletes the pool's volume group. A node refuses that while the volume group has a logical volume besides the thin pool. The data is not securely erased.",
+        'doc': "This works for a pool that was created with `--empty-disk`. Each reachable node deletes the pool's volume group. A node refuses that while the volume group has a logical volume besides the thin pool. The data is not securely erased. The disks of an encrypted pool are released when it is deleted; use this if that has failed.",
         'positionals': ['name'],
         'examples': [
             'girginosvm storage pool release vms',
@@ -6207,8 +6209,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'DELETE',
         'path': '/v1/pools/{pool}',
         'kind': 'command',
-        'summary': 'Remove a storage pool; its directory or volume group is not deleted',
-        'doc': 'The pool must not have any disks left, neither of VMs nor retained ones.',
+        'summary': 'Remove a storage pool; its directory or volume group stays, unless it is encrypted',
+        'doc': 'The pool must not have any disks left, neither of VMs nor retained ones. An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again.',
         'positionals': ['pool'],
         'examples': [],
         'fields': [
@@ -6248,6 +6250,23 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [
             {'name': 'pool', 'help': 'Storage pool, by name or ID.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
         ],
+    },
+    {
+        'name': 'storage pool unlock',
+        'method': 'POST',
+        'path': '/v1/pools/{pool}/unlock',
+        'kind': 'command',
+        'summary': "Unlock an encrypted storage pool on a node, with the cluster's key",
+        'doc': "Use it after a new mainboard or TPM, after a new installation, or if the host's key file is lost. The host gets a key that works, sealed by its TPM if it has one, and unlocks the pool by itself again at each boot. No data is changed, and VMs in a pool that is not locked keep running.",
+        'positionals': ['pool'],
+        'examples': [
+            'girginosvm storage pool unlock fast --node node2',
+        ],
+        'fields': [
+            {'name': 'pool', 'help': 'Storage pool, by name or ID.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
+            {'name': 'node', 'help': 'Node that has the disks.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
+        ],
+        'idempotent': True,
     },
     {
         'name': 'token create',

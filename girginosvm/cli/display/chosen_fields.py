@@ -31,7 +31,8 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("kernel", "libvirt", "qemu", "release", "id", "tags", "cordons"),
     ),
     "storage pool show": (
-        *("name", "kind", "path", "problem", "capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes"),
+        *("name", "kind", "encrypted", "path", "problem"),
+        *("capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes"),
         *("largest_disk_bytes", "reserve_percent", "overcommit_percent", "health", "failover_ms", "waiting_vms"),
         *("ceph_monitors", "ceph_pool", "ceph_user", "nfs", "health_detail", "fence", "fence_problem", "tried_at"),
         *("id", "nodes", "orphans", "unknown_clients"),
@@ -72,6 +73,7 @@ _MAX_OPERATIONS: Final = 5
 # Values that nearly every object has, so that only another one is worth a line.
 _USUAL: Final[dict[str, Any]] = {
     "ours": True,
+    "encrypted": False,
     "boot": "disk",
     "disk_bus": "virtio",
     "nic_model": "virtio",

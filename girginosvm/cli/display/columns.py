@@ -5,10 +5,10 @@ from typing import Any, Final
 _RATES: Final = ("read", "written", "received", "sent")
 _WAITS: Final = ("io_wait_percent", "steal_percent")
 _LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
-_OF_SHARED_POOLS: Final = ("health", "reached_by", "failover_ms", "waiting_vms")
+_OF_SOME_POOLS: Final = ("encrypted", "health", "reached_by", "failover_ms", "waiting_vms")
 # Columns that were added to a released list. A pipe does not get them, since scripts count its columns.
 TERMINAL_ONLY: Final = {
-    "storage pool list": _OF_SHARED_POOLS,
+    "storage pool list": _OF_SOME_POOLS,
     "vm top": _WAITS,
     "vm import list": ("expected_pause_s",),
     "node list": ("cpu_percent", *_WAITS),
@@ -114,7 +114,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
         "free_bytes",
         "reserved_bytes",
         "overcommit_percent",
-        *_OF_SHARED_POOLS,
+        *_OF_SOME_POOLS,
         "problem",
         "id",
     ),
@@ -226,5 +226,5 @@ def add_vm_columns(columns: list[str], vms: list[dict[str, Any]]) -> list[str]:
 
 
 def without_unused_pool_columns(columns: list[str], pools: list[dict[str, Any]]) -> list[str]:
-    """Leave out the columns about shared pools in which no pool has a value."""
-    return [name for name in columns if name not in _OF_SHARED_POOLS or any(pool.get(name) for pool in pools)]
+    """Leave out the columns about shared and encrypted pools in which no pool has a value."""
+    return [name for name in columns if name not in _OF_SOME_POOLS or any(pool.get(name) for pool in pools)]

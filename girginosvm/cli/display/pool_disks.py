@@ -12,7 +12,9 @@ from girginosvm.cli.errors import usage_error
 def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
     """Return whether the command is to be sent. After a question, it names the disks that were shown by their IDs."""
     values, options = invocation.values, invocation.options
-    has_other_kind = any(values[name] for name in values.keys() - {"name", "pool", "disks", "reserve_percent"})
+    has_other_kind = any(
+        values[name] for name in values.keys() - {"name", "pool", "disks", "reserve_percent", "encrypt"}
+    )
     if not values.get("disks") or has_other_kind:
         if options._dry_run:
             hint = f"{console.prog} storage pool create --help"
@@ -23,6 +25,7 @@ def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
     if not options._dry_run and (options._yes or not confirmation.can_ask(console)):
         return True
     query = {name: values[name] for name in ("name", "pool") if name in values}
+    query |= {"encrypt": "true"} if values.get("encrypt") else {}
     plan = client.get("/v1/pool-disks/plan", query | {"disks": ",".join(values["disks"])}).value
     del plan["not_asked"]
     if options._dry_run:

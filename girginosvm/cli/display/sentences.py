@@ -163,7 +163,11 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     "storage pool overcommit": "Thin disks may have {percent} of the space in the storage pool {pool}.",
     "storage pool extend": "The storage pool {pool} now has these disks.",
     "storage pool release": "The disks of {name} are empty again[, except on nodes that did not answer: {not_asked}].",
-    "storage pool rm": "The storage pool {pool} was removed. Its directory or volume group stays.",
+    "storage pool rm": {
+        "keys=erased": "The storage pool {pool} was removed. Its keys are {keys}, and its disks are empty again.",
+        "": "The storage pool {pool} was removed. Its directory or volume group stays.",
+    },
+    "storage pool unlock": "The storage pool {pool} is unlocked on {node}. That host unlocks it by itself again.",
 }
 _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "balance set": {"auto": "Automatic balancing is on.", "": "Automatic balancing is off."},

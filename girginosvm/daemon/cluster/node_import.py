@@ -21,7 +21,13 @@ from girginosvm.daemon.cluster.returning_host import Origin, read_origin, settin
 from girginosvm.features.administration.join.commands import JoinVm
 from girginosvm.features.administration.join.conflicts import cluster_network_name
 from girginosvm.features.administration.join.export import joining_vms
-from girginosvm.features.administration.join.pools import describe_pool, has_encrypted_disks, pool_command, pool_keys_to_import, shared_pools_to_import
+from girginosvm.features.administration.join.pools import (
+    describe_pool,
+    has_encrypted_disks,
+    pool_command,
+    pool_keys_to_import,
+    shared_pools_to_import,
+)
 from girginosvm.features.administration.join.remains import remaining_disks
 from girginosvm.features.administration.join.returning_settings import ReturnSettings
 from girginosvm.features.backup.cluster_restore.copies import ReturnCopy
@@ -51,7 +57,15 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
 _ImportCommand = (
-    AddPool | StorePoolKey | StoreSharedPool | AddNetwork | RecordImage | JoinVm | ImportDisk | ReturnSettings | ReturnCopy
+    AddPool
+    | StorePoolKey
+    | StoreSharedPool
+    | AddNetwork
+    | RecordImage
+    | JoinVm
+    | ImportDisk
+    | ReturnSettings
+    | ReturnCopy
 )
 _PERMANENT_ERRORS: Final = (Conflict, Invalid, NotFound, SafetyCheckFailed)  # a retry would be refused, too
 _EXISTING_CODES: Final = ("pool-exists", "network-exists", "image-exists", "vm-brought", "disk-brought")
@@ -137,7 +151,7 @@ def build_import_plan(
     plan = ImportPlan(
         pools=_pools_to_import(reader, node, vms),
         shared_pools=shared_pools_to_import(reader, _select_pools(reader, node, vms), decrypt),
-        pool_keys=pool_keys_to_import(reader, _select_pools(reader, node, vms), node, decrypt),
+        pool_keys=pool_keys_to_import(reader, _select_pools(reader, node, vms), decrypt),
         networks=tuple(_add_network(network) for network in all_networks(reader) if network.name in used_networks),
         images=tuple(_record_image(row, node) for row in _select_images(reader, node)),
         vms=vms,
@@ -260,7 +274,9 @@ def _used_networks(vms: tuple[JoinVm, ...]) -> set[str]:
 def _select_pools(reader: Reader, node: str, vms: tuple[JoinVm, ...]) -> list[dict[str, Any]]:
     """The pools that have disks on the node, its encrypted ones, and those that other rows of its VMs need."""
     names = [row.pool for vm in vms for row in vm.rows] + [disk.pool for disk in remaining_disks(reader, node)]
-    names += [row["name"] for row in reader.all("SELECT * FROM pool ORDER BY id") if has_encrypted_disks(reader, row, node)]
+    names += [
+        row["name"] for row in reader.all("SELECT * FROM pool ORDER BY id") if has_encrypted_disks(reader, row, node)
+    ]
     needed = msgspec.json.encode(names).decode()
     return reader.all(
         "SELECT * FROM pool WHERE id IN (SELECT vm_disk.pool FROM vm_disk JOIN vm ON vm.id = vm_disk.vm "

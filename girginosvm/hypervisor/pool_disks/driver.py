@@ -52,7 +52,9 @@ class HostPoolDisks:
         async with self._lock:
             found = await examine_all(vm_disks)
             order = _for_this_host(order, _disks_of(order.pool, found))
-            if obstacle := find_obstacle(await _describe(found), order.pool, order.disks, encrypts=bool(order.encryption)):
+            if obstacle := find_obstacle(
+                await _describe(found), order.pool, order.disks, encrypts=bool(order.encryption)
+            ):
                 raise _refusal(obstacle)
             host_key = await self._unlocker.key_for_new_disks(order.encryption) if order.encryption else ""
             if any(each.is_locked for each in _disks_of(order.pool, found)):
@@ -159,7 +161,7 @@ async def _describe(found: Sequence[Examined]) -> DiskSurvey:
 
 
 async def _groups_of(disks: Sequence[Examined]) -> dict[str, str]:
-    """Return the volume group of each of our disks that is in one, by ``data_path``. Raises HostError if LVM omits one."""
+    """Return the volume group of each of our disks in one, by ``data_path``. Raises HostError if LVM omits one."""
     paths = {each.stamp.uuid: each.data_path for each in disks if each.stamp and each.is_labelled}
     if not paths:
         return {}

@@ -87,7 +87,7 @@ async def find_encrypted(pool: str) -> list[tuple[str, Stamp]]:
                 stamp = await asyncio.to_thread(_read, f"/dev/{name}", os.open, contents.read_stamp)
                 if stamp is None or stamp.pool != pool or not stamp.has_keys:
                     return None
-                signatures = await _find_signatures(f"/dev/{name}")
+                signatures = await find_signatures(f"/dev/{name}")
         except (OSError, HostError):
             return None
         return stamp if any(each.is_of(stamp) for each in signatures) else None
@@ -124,7 +124,7 @@ async def _examine(disk: HostDisk) -> Examined:
             return Examined(own, stamp, is_labelled=bool(signatures))
         if not await asyncio.to_thread(os.path.exists, mapping_of(stamp.uuid)):
             return Examined(own, stamp, is_locked=stamp.has_keys)
-        inside = await _find_signatures(mapping_of(stamp.uuid))
+        inside = await find_signatures(mapping_of(stamp.uuid))
         return Examined(own, stamp, is_labelled=any(each.is_of(stamp) for each in inside))
     if signatures:
         kinds = ", ".join(sorted({each.type for each in signatures}))

@@ -29,8 +29,8 @@ class PoolDisks(Protocol):
 
         Raises HostError ``disk-not-empty`` if it has a logical volume besides the thin pool.
 
-        Of an encrypted pool, the LUKS headers and the host's key are erased. Raises HostError ``pool-locked`` if neither
-        that key nor one of the cluster's ``keys`` opens it, since it may have volumes.
+        Of an encrypted pool, the LUKS headers and the host's key are erased. Raises HostError ``pool-locked`` if
+        neither that key nor one of the cluster's ``keys`` opens it, since it may have volumes.
         """
         ...
 

@@ -23,7 +23,7 @@ from girginosvm.hypervisor.storage.pool_places import LockRecords
 
 _WRONG_KEY: Final = 2  # an exit code of cryptsetup
 _TIMEOUT_S: Final = 120
-# The keys are random, so a slow derivation would add nothing. With that of argon2, a boot would need 1 GiB for each disk.
+# The keys are random, so a slow derivation would add nothing. The default one takes seconds and 1 GiB for each disk.
 _DERIVATION: Final = ("--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000")
 _FORMAT: Final = (
     *("--type", "luks2", "--cipher", "aes-xts-plain64", "--key-size", "512", "--subsystem", "girginosvm"),
@@ -46,7 +46,9 @@ async def _cryptsetup(*arguments: str | int, allowed: int = 0) -> int:
     files = tuple(word for word in arguments if isinstance(word, int))
     result = await run("cryptsetup", "--batch-mode", *words, descriptors=files, timeout_s=_TIMEOUT_S, ends_with_us=True)
     if result.code not in (0, allowed):
-        raise HostError("program-failed", f"cryptsetup failed with exit code {result.code}: {result.err.strip()[-300:]}")
+        raise HostError(
+            "program-failed", f"cryptsetup failed with exit code {result.code}: {result.err.strip()[-300:]}"
+        )
     return result.code
 
 

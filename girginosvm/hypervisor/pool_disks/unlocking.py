@@ -108,7 +108,9 @@ def locked(why: Message | HostError, command: str) -> Message:
 
 def keyless(pool: str) -> HostError:
     """Return the error for new disks of an encrypted pool for which the cluster has no key."""
-    detail = phrase("the disks of storage pool {name} on this node are encrypted, but the cluster has no key", name=pool)
+    detail = phrase(
+        "the disks of storage pool {name} on this node are encrypted, but the cluster has no key", name=pool
+    )
     return HostError("pool-locked", detail)
 
 
@@ -237,7 +239,7 @@ class Unlocker:
         return [disk for disk in await self._luks.list_disks(pool) if disk.host == self._luks.host_id()]
 
     async def _find(self, cluster: ClusterKeys) -> list[EncryptedDisk]:
-        """Return the disks of this host. After a new installation, these are those of no node that the cluster opens."""
+        """Return this host's disks. After a new installation: those of no other node that the cluster's keys open."""
         found, host = await self._luks.list_disks(cluster.pool), self._luks.host_id()
         own = [disk for disk in found if disk.host == host]
         if own and self._keys.place(cluster.pool) != "missing":

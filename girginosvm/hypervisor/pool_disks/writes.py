@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from types import MappingProxyType
 
 from msgspec.structs import replace
 
@@ -16,7 +17,9 @@ from girginosvm.hypervisor.pool_disks.contents import Stamp
 from girginosvm.hypervisor.pool_disks.examination import Examined, describe_error
 
 
-def stamp_all(disks: Sequence[Examined], stamps: Sequence[Stamp], headers: Mapping[str, bytes]) -> None:
+def stamp_all(
+    disks: Sequence[Examined], stamps: Sequence[Stamp], headers: Mapping[str, bytes] = MappingProxyType({})
+) -> None:
     """Give each disk its stamp, and an encrypted one the LUKS header with its UUID.
 
     Raises HostError ``disk-not-empty``, before any write if one has changed.

@@ -53,7 +53,14 @@ def check_level(
     own_level = reader.level
     sql = "SELECT name FROM pool_key ORDER BY name, id"
     if can_wait and (pool := reader.value(sql)) and level < table_levels["pool_key"]:
-        return LevelCheck((phrase("storage pool {name} is encrypted, which needs feature level 5; update that cluster first", name=pool),))
+        return LevelCheck(
+            (
+                phrase(
+                    "storage pool {name} is encrypted, which needs feature level 5; update that cluster first",
+                    name=pool,
+                ),
+            )
+        )
     if not vms or level >= own_level:
         return LevelCheck()
     losses = [(vm.name, names) for vm in vms if (names := _lost_settings(vm, level, table_levels))]

@@ -40,11 +40,9 @@ def has_encrypted_disks(reader: Reader, row: Row, node: str) -> bool:
     return encrypted.find_on_node(reader, name_at(row["path"]), node) is not None
 
 
-def pool_keys_to_import(
-    reader: Reader, rows: Iterable[Row], node: str, decrypt: Callable[[str], str]
-) -> tuple[StorePoolKey, ...]:
+def pool_keys_to_import(reader: Reader, rows: Iterable[Row], decrypt: Callable[[str], str]) -> tuple[StorePoolKey, ...]:
     """Return the commands for the keys of the node's encrypted pools, which may be locked while it joins."""
-    names = sorted({name_at(row["path"]) for row in rows if has_encrypted_disks(reader, row, node)})
+    names = sorted({name_at(row["path"]) for row in rows})
     keys = ((name, key) for name in names for key in encrypted.keys_of(reader, name, decrypt))
     return tuple(StorePoolKey(name=name, key_id=key_id(key), key=key) for name, key in keys)
 

@@ -39,7 +39,9 @@ def _require_problem(db: Reader | Tx, pool_id: str, node_id: str) -> None:
 
 @since(level=5)
 def _require_not_locked(db: Reader | Tx, pool_id: str, node_id: str) -> None:
-    if db.one("SELECT 1 FROM pool_found WHERE pool = ? AND node = ? AND problem_code = 'pool-locked'", (pool_id, node_id)):
+    if db.one(
+        "SELECT 1 FROM pool_found WHERE pool = ? AND node = ? AND problem_code = 'pool-locked'", (pool_id, node_id)
+    ):
         pool, node = get_pool(db, pool_id).name, nodes.node_name(db, node_id)
         detail = phrase("storage pool {pool} is locked on node {node}; unlock it first", pool=pool, node=node)
         raise Conflict("pool-locked", detail, hint=unlock_command(pool, node))

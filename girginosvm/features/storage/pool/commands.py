@@ -25,6 +25,7 @@ from girginosvm.features.storage.pool.records import (
     user_of_disk,
 )
 from girginosvm.features.storage.pool.service import get_pool, insert_pool, require_no_snapshots_in, withhold_space
+from girginosvm.features.storage.pool_disks.commands import erase_keys
 from girginosvm.features.storage.shared_pool.retained import deleting_node
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
@@ -61,6 +62,7 @@ LvmName = Annotated[
     examples=(
         "girginosvm storage pool create fast --path /srv/fast",
         "girginosvm storage pool create vms --empty-disk node1:sdb --empty-disk node2:sdb --dry-run",
+        "girginosvm storage pool create safe --empty-disk node1:sdc --encrypt",
         "girginosvm storage pool create fast --volume-group vg0 --thin-pool tp0",
         "girginosvm storage pool create ceph --ceph-monitors A,B,C --ceph-pool vms --ceph-user gvm --key-file FILE",
         "girginosvm storage pool create nas --nfs nas.example.com:/vms",
@@ -72,7 +74,8 @@ class AddPool(Command, frozen=True, kw_only=True):
     storage pool already. Mount a separate file system there first, if the pool is to have one.
 
     `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in
-    use is refused. `--dry-run` shows the disks.
+    use is refused. `--dry-run` shows the disks. With `--encrypt`, each host unlocks them at its boot, with a key that
+    its TPM seals, or that is on its system disk. The cluster keeps a second key.
 
     `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin
     pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone.
@@ -109,6 +112,7 @@ class AddPool(Command, frozen=True, kw_only=True):
         ),
     ] = 5
     disks: Annotated[DiskChoices, field("", flag="empty-disk", former_flag="disk", since=3)] = ()
+    encrypt: Annotated[bool, field("Encrypt the empty disks with LUKS2.", since=4)] = False
     ceph_monitors: Annotated[
         str, field("Monitors of Ceph: a list, or the file ceph.conf.", max_length=65536, since=3)
     ] = ""
@@ -136,6 +140,10 @@ class AddPool(Command, frozen=True, kw_only=True):
         if (self.wipe or self.trust_abort) and not self.lun:
             raise Invalid("pool-location", phrase("--wipe and --trust-abort are only for a pool on a LUN"))
         is_local = self.path or self.volume_group or self.thin_pool
+        if self.encrypt and not self.disks:
+            detail = phrase("only a pool on empty disks can be encrypted: girginosvm sets up no other storage itself")
+            hint = phrase("name disks with --empty-disk NODE:DISK, or encrypt that storage with its own tools")
+            raise Invalid("pool-location", detail, errors=(field_error("/encrypt", detail),), hint=hint)
         if self.disks:
             if is_local or self.is_shared or self.take_over:
                 raise Invalid("pool-location", phrase("a pool on empty disks takes no options of other kinds of pools"))
@@ -201,12 +209,15 @@ def _find_conflicting_pool(tx: Tx, name: str, path: str) -> Pool | None:
     "DELETE /v1/pools/{pool}",
     cli="storage pool rm",
     permission="pool.delete",
-    summary="Remove a storage pool; its directory or volume group is not deleted",
+    summary="Remove a storage pool; its directory or volume group stays, unless it is encrypted",
     audit="remove storage pool {pool}",
     response=dict[str, str],
 )
 class RemovePool(Command, frozen=True, kw_only=True):
-    """The pool must not have any disks left, neither of VMs nor retained ones."""
+    """The pool must not have any disks left, neither of VMs nor retained ones.
+
+    An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again.
+    """
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
 
@@ -216,6 +227,9 @@ class RemovePool(Command, frozen=True, kw_only=True):
             detail = phrase("cannot remove storage pool {name}: {reason}", name=row.name, reason=obstacle.reason)
             raise InUse("pool-in-use", detail, hint=obstacle.hint)
         removals.delete(tx, "pool", self.pool)
+        if erased := erase_keys(tx, row):
+            tx.event("pool.erase-asked", "pool", self.pool, event_text("pool.erase-asked", name=row.name))
+            return {"pool": self.pool, **erased}
         tx.event("pool.removed", "pool", self.pool, event_text("pool.removed", name=row.name))
         is_released = tx.one("SELECT 1 FROM lun_work WHERE id = ?", (self.pool,))
         return {"pool": self.pool, "lun": wwid_of(row.path)} if is_released else {"pool": self.pool}

@@ -39,7 +39,9 @@ def group_by_node(choices: Sequence[str], names: Mapping[str, str]) -> dict[str,
     return by_node
 
 
-def choose(node: str, survey: DiskSurvey, texts: Sequence[str], pool: str, *, is_new: bool, encrypts: bool = False) -> list[HostDisk]:
+def choose(
+    node: str, survey: DiskSurvey, texts: Sequence[str], pool: str, *, is_new: bool, encrypts: bool = False
+) -> list[HostDisk]:
     """Return the disks of one node with these names, IDs or serial numbers, each once, if the pool can get them."""
     disks = {disk.id: disk for disk in (_find(node, survey, text) for text in texts)}
     if is_new and any(disk.pool == pool for disk in survey.disks):

@@ -7,6 +7,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import Name, field
 from girginosvm.core.storage.pool_disks import name_at, path_of
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.storage.pool.records import Pool
@@ -42,7 +43,9 @@ class StorePoolDisks(Command, frozen=True, kw_only=True):
     pool: Annotated[str, field("ID of the pool; empty: create it.", max_length=64)] = ""
     reserve_percent: Annotated[int, field("Reserve of a new pool, in percent.", ge=0, le=90)] = 5
     key_id: Annotated[str, field("Tells `key` from other keys.", max_length=64, since=2)] = ""
-    key: Annotated[str, field("The cluster's key, if a new pool is encrypted.", secret="seal", max_length=256, since=2)] = ""
+    key: Annotated[
+        str, field("The cluster's key, if a new pool is encrypted.", secret="seal", max_length=256, since=2)
+    ] = ""
 
     def needs_version(self) -> int:
         return 2 if self.key else 1  # without its key, the pool would be made in clear text

@@ -147,7 +147,9 @@ def _to_plan(name: str, chosen: Chosen, names: Mapping[str, str], not_asked: Seq
 
 async def preview_disks(context: NodeContext, request: requests.PreviewPoolDisks, actor: Actor) -> PoolDiskPlan:
     """See ``PreviewPoolDisks``."""
-    name, chosen, encrypts = await _choose(context, actor, request.disks.split(","), name=request.name, pool=request.pool, encrypt=request.encrypt)
+    name, chosen, encrypts = await _choose(
+        context, actor, request.disks.split(","), name=request.name, pool=request.pool, encrypt=request.encrypt
+    )
     return replace(_to_plan(name, chosen, await context.read(node_names)), encrypted=encrypts)
 
 

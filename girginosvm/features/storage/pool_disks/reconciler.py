@@ -75,7 +75,9 @@ class PoolDisksReconciler:
         if has_volumes:
             await self._require_not_lost(path)
         request, encryption = f"{work.operation} {work.node}", cluster if cluster.keys else None
-        await context.host.pool_disks.build(DiskOrder(work.name, tuple(work.disks.split()), request, encryption), vm_disks)
+        await context.host.pool_disks.build(
+            DiskOrder(work.name, tuple(work.disks.split()), request, encryption), vm_disks
+        )
         if cluster.keys:
             await unlocking.report(context, work.name)
         # The host may remember the volume group of an earlier pool with this name.

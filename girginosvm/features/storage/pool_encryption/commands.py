@@ -48,7 +48,9 @@ class UnlockPool(Command, frozen=True, kw_only=True):
         if tx.value("SELECT witness FROM member WHERE id = ?", (node.id,)):
             raise Conflict("pool-not-encrypted", phrase("node {node} is a witness, and has no pools", node=node.name))
         if nodes.unreachable_name(tx, node.id):  # it would unlock the disks in whatever machine has them later
-            detail = phrase("cannot unlock storage pool {pool}: node {node} is unreachable", pool=pool.name, node=node.name)
+            detail = phrase(
+                "cannot unlock storage pool {pool}: node {node} is unreachable", pool=pool.name, node=node.name
+            )
             raise Conflict("node-unheard", detail)
         replaced = phrase("replaced by a newer request: {kind}", kind="pool.unlock")
         _cancel(tx, "pool = ? AND node = ?", (pool.id, node.id), replaced)
@@ -108,7 +110,7 @@ class ReportUnlock(Command, frozen=True, kw_only=True):
     response=dict[str, str],
     levels=(5,),
 )
-class ReportEncryption(Command, frozen=True, kw_only=True):
+class ReportPoolEncryption(Command, frozen=True, kw_only=True):
     """Replaces the node's last report. One about a pool that is gone, with all its keys, is dropped."""
 
     name: _CreatedName

@@ -15,7 +15,7 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 
 MANIFEST: Final = Feature(
     name="pool_encryption",
-    actions=(commands.UnlockPool, commands.ReportUnlock, commands.ReportEncryption, commands.StorePoolKey),
+    actions=(commands.UnlockPool, commands.ReportUnlock, commands.ReportPoolEncryption, commands.StorePoolKey),
     schema=schema.CHANGES,
     holdings=(
         Holding("pool_key", restore=Keep(), sealed=("sealed_key",)),

@@ -57,7 +57,7 @@ class EncryptionReconciler:
         return state.is_ready or not (state.host_key or name in context.host.pool_disks.pools_with_keys())
 
     def _next_request(self, reader: Reader) -> Row | None:
-        sql = "SELECT u.id, pool, path FROM pool_unlock u JOIN pool ON pool.id = pool WHERE node = ? ORDER BY u.id LIMIT 1"
+        sql = "SELECT u.id, pool, path FROM pool_unlock u JOIN pool ON pool.id = pool WHERE node = ? ORDER BY 1"
         return reader.one(sql, (self._context.node,))
 
     async def _carry_out(self) -> None:
@@ -74,7 +74,9 @@ class EncryptionReconciler:
         else:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._wait_for_report(request["pool"]), _REPORT_TIMEOUT_S)
-        await context.propose(ReportUnlock(request=request["id"], node=context.node, problem_code=code, problem=problem))
+        await context.propose(
+            ReportUnlock(request=request["id"], node=context.node, problem_code=code, problem=problem)
+        )
 
     async def _wait_for_report(self, pool: str) -> None:
         """Wait until the cluster no longer takes the pool for locked, so that VMs can start when the operation ends."""

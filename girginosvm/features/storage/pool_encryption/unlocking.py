@@ -12,7 +12,7 @@ from girginosvm.core.storage.pool_keys import ClusterKeys, Encryption, key_id, n
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool_disks.records import user_of_group
 from girginosvm.features.storage.pool_encryption import records
-from girginosvm.features.storage.pool_encryption.commands import ReportEncryption, StorePoolKey
+from girginosvm.features.storage.pool_encryption.commands import ReportPoolEncryption, StorePoolKey
 from girginosvm.state.reader import Reader
 
 # A disk or a TPM that does not answer delays the start of the agent by this time. The reconciler then continues.
@@ -50,14 +50,14 @@ async def unlock_at_start(context: NodeContext) -> None:
                     await unlock(context, name)
 
 
-def find_news(reader: Reader, name: str, node: str, state: Encryption) -> ReportEncryption | None:
+def find_news(reader: Reader, name: str, node: str, state: Encryption) -> ReportPoolEncryption | None:
     """Return the report that the cluster lacks, or None."""
     row, problem = records.find_on_node(reader, name, node), state.problem.text[:500] if state.problem else ""
     if row is None and not (state.host_key and can_store_keys(reader, name)):
         return None
     if row and (row.host, row.host_key, row.problem) == (state.host, state.host_key, problem):
         return None
-    return ReportEncryption(name=name, node=node, host=state.host, host_key=state.host_key, problem=problem)
+    return ReportPoolEncryption(name=name, node=node, host=state.host, host_key=state.host_key, problem=problem)
 
 
 def can_store_keys(reader: Reader, name: str) -> bool:

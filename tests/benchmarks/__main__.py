@@ -2,7 +2,7 @@
 some of them.
 
 The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move`,
-`copy`, `transfer`, `failover`, `ceph`, `warm`, `backup`, `update` and `hosts` start real VMs.
+`copy`, `transfer`, `failover`, `ceph`, `san`, `warm`, `backup`, `update` and `hosts` start real VMs.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ from tests.benchmarks import (
     raft_cluster,
     replicated_disk,
     result_table,
+    san,
     single_node_commits,
     startup,
     update,
@@ -89,6 +90,7 @@ BENCHMARKS = {
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
     "ceph": "failovers, fences, migrations and new VMs on Ceph, beside virsh and virt-install",
+    "san": "a failover on a LUN, beside one by hand; the fence of 50 VMs; writes on a LUN and in an encrypted pool",
     "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
@@ -134,6 +136,7 @@ _WITHOUT_FOLDER = (
     ("transfer", disk_transfer),
     ("failover", failover),
     ("ceph", ceph),
+    ("san", san),
     ("warm", warm_standby),
     ("firewall", firewall),
     ("backup", vm_backup),

@@ -17,12 +17,12 @@ from pathlib import Path
 from girginosvm.core.parsing.units import MIB
 from tests.support.lab import lun_release
 from tests.support.lab.ceph_guests import counting_image
-from tests.support.lab.guest_image import tiny_image
 from tests.support.lab.kernel_host import compile_sources
-from tests.support.lab.lab_node import CHECKOUT, LabNode
+from tests.support.lab.lab_node import CHECKOUT, NETWORK_OPTIONS, LabNode
 from tests.support.lab.lun_lab import WWID, Array, LunHost, LunLab
 from tests.support.lab.lun_switch import LunSwitch
 from tests.support.lab.shared_pool_cluster import SharedPoolCluster
+from tests.support.node_processes import LocalApi
 
 SMALL_GIB = 16 * MIB
 # The devices of volumes must not appear on this machine, nor on the other nodes.
@@ -43,6 +43,11 @@ class LunNode(LabNode):
     kernel: LunHost
     gib_bytes: int
 
+    @property
+    def calls_file(self) -> Path:
+        """The times of the agent's calls of ``Luns``."""
+        return self.host.state / "lun-calls.log"
+
     def boot(self) -> None:
         """Turn on the part of the host that runs girginosvm, libvirt and QEMU."""
         self.host.start()
@@ -51,7 +56,7 @@ class LunNode(LabNode):
 
     def launch(self, **variables: str) -> None:
         own = {lun_release.KERNEL_ADDRESS: self.kernel.replication_address, lun_release.GIB_BYTES: str(self.gib_bytes)}
-        super().launch(**own, **variables)
+        super().launch(**own, **{lun_release.CALLS_FILE: str(self.calls_file)}, **variables)
 
     def power_off(self) -> None:
         self.kernel.power_off()
@@ -81,7 +86,7 @@ class LunNode(LabNode):
 
 
 class LunCluster(SharedPoolCluster):
-    """The nodes from h1 on, with the pool ``san`` unless ``has_pool`` is false.
+    """The nodes from h1 on, with the network ``lab``, and the pool ``san`` unless ``has_pool`` is false.
 
     Each GiB that a request asks for is ``gib_bytes``, because each new disk is filled with zeros.
     """
@@ -107,7 +112,12 @@ class LunCluster(SharedPoolCluster):
             boots = [threads.submit(self.lab.start), *(threads.submit(node.boot) for node in self.nodes.values())]
         for boot in boots:
             boot.result()
-        self.start_nodes(tiny_image())
+        for node in self.nodes.values():
+            node.write_settings({})
+            node.launch()
+        for node in self.nodes.values():
+            LocalApi(node.host.root).wait_for("/v1/nodes", lambda reply: reply["items"])
+        self.nodes["h1"]("net", "pool", "add", *NETWORK_OPTIONS)
         self.join_all()
         if self._has_pool:
             self.nodes["h1"]("storage", "pool", "create", self.pool, "--lun", WWID, timeout=240)

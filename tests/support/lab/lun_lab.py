@@ -94,8 +94,11 @@ class Array(UserModeHost):
 
     def keys(self) -> set[str]:
         """The registered keys, as the array itself has them."""
-        registrations = self.run("cat", f"{_TARGET_DEVICE}/pr/res_pr_registered_i_pts").stdout
-        return set(re.findall(r"Key: (0x[0-9a-f]{16})", registrations))
+        return {key for _, key in self._registrations()}
+
+    def key_of(self, initiator: str) -> str:
+        """The key that a host has registered."""
+        return dict(self._registrations())[initiator]
 
     def reserving_initiator(self) -> str:
         """The name of the host that has made the reservation, or that LIO has given it to."""
@@ -105,6 +108,10 @@ class Array(UserModeHost):
         """Read from the LUN, past all hosts and the array."""
         with self.file.open("rb", buffering=0) as file:
             return os.pread(file.fileno(), length, offset)
+
+    def _registrations(self) -> list[tuple[str, str]]:
+        lines = self.run("cat", f"{_TARGET_DEVICE}/pr/res_pr_registered_i_pts").stdout
+        return re.findall(r"(iqn[^,\s]+).* Key: (0x[0-9a-f]{16})", lines)
 
     def _load_table(self, *segments: str) -> None:
         table = "\n".join(segments or [self._segment(0, self._size_gib << 21)])

@@ -14,9 +14,11 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections import defaultdict
 from collections.abc import Collection
 from pathlib import Path
+from typing import Any
 
 from girginosvm.core.storage.lun import LUN_PREFIX
 from tests.support.lab.lun_client import RemoteLuns
@@ -24,6 +26,7 @@ from tests.support.lab.lun_volume_device import FILES, LOOP_SET_CAPACITY
 
 KERNEL_ADDRESS = "LAB_KERNEL_ADDRESS"
 GIB_BYTES = "LAB_GIB_BYTES"
+CALLS_FILE = "LAB_CALLS_FILE"  # gets beginning, end and name of each call, for the benchmark
 CHECKOUT = Path(__file__).resolve().parents[3]
 
 
@@ -33,6 +36,14 @@ class NodeLuns(RemoteLuns):
     def __init__(self, address: str) -> None:
         super().__init__(address)
         self._changes: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # by path
+
+    async def call(self, method: str, *arguments: Any, **options: Any) -> Any:
+        began = time.time()
+        try:
+            return await super().call(method, *arguments, **options)
+        finally:
+            with open(os.environ[CALLS_FILE], "a") as calls:  # noqa: ASYNC230 - one short line
+                print(began, time.time(), method, file=calls)
 
     async def active_volumes(self, wwid: str) -> dict[str, bool]:
         await self.call("keep_open", set(users()))

@@ -102,7 +102,8 @@ def _holders_of(device: Path) -> Iterator[Path]:
 
 
 async def lvm_options() -> tuple[str, ...]:
-    """Return the options with which a program of LVM ignores the loop devices and DRBD devices of VMs.
+    """Return the options with which a program of LVM ignores the loop devices and DRBD devices of VMs, and the LUNs
+    of pools, on which it would wait while they have no path. Unlike ``--devices``, that keeps the host's own filter.
 
     LVM needs none if it has a devices file, as on AlmaLinux. It never looks into logical volumes by default.
     """
@@ -117,7 +118,32 @@ def _devices_that_lvm_reads() -> list[str]:
     if (_LVM_SETTINGS / "devices/system.devices").exists():
         return []
     devices = (*SYSFS.glob("block/loop*"), *SYSFS.glob("block/drbd*"))
-    return sorted(device.name for device in devices if is_guest_device(device))
+    return sorted({*(device.name for device in devices if is_guest_device(device)), *_lun_names()})
+
+
+def _lun_names(sysfs: Path = SYSFS) -> Iterator[str]:
+    """Yield patterns for all names below /dev of each gate, and of each multipath device that the host's LVM must not
+    read. LVM reads a device if the host's filter accepts any of its names."""
+    mapped = {device: read_text(device / "dm/name") for device in sysfs.glob("block/dm-*")}
+    gates = {name for name in mapped.values() if name.startswith(GATE_PREFIX)}
+    for device, name in mapped.items():
+        uuid = "" if name in gates else read_text(device / "dm/uuid")
+        wwid = uuid.removeprefix("mpath-")
+        if name in gates or (wwid != uuid and (GATE_PREFIX + wwid in gates or _is_unused_and_cut_off(device))):
+            yield device.name
+            yield f"(mapper/|disk/by-id/dm-name-){_pattern(name)}"
+            if wwid:
+                yield f"disk/by-id/.*{_pattern(wwid[1:])}"  # the link wwn-0x... lacks the first digit
+
+
+def _is_unused_and_cut_off(multipath: Path) -> bool:
+    """This can be the LUN of a pool whose gate is not made yet."""
+    states = {read_text(path / "device/state") for path in multipath.glob("slaves/*")}
+    return not states & {"running", "live"} and not any(multipath.glob("holders/*"))
+
+
+def _pattern(name: str) -> str:
+    return re.sub(r"[^A-Za-z0-9_-]", ".", name)
 
 
 async def _own_filter() -> str:

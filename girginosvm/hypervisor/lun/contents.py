@@ -77,6 +77,18 @@ async def read_stamp(wwid: str, device: str) -> str:
     return stamp.removeprefix(_STAMP).rstrip(b"\0").decode("ascii", "replace") if stamp.startswith(_STAMP) else ""
 
 
+async def require_pool(lun: Multipath) -> None:
+    """Raise HostError if the first path that can be read shows no stamp of this LUN."""
+    for path in lun.connected_paths():
+        try:
+            owner = await read_stamp(lun.wwid, f"/dev/{path}")
+        except HostError:
+            continue
+        if owner != lun.wwid:
+            raise no_pool(lun.wwid)
+        return
+
+
 async def has_label(wwid: str, device: str) -> bool:
     """Return whether a LUN begins with the label of a physical volume."""
     return b"LABELONE" in await _read(wwid, device, 0, 1)

@@ -132,6 +132,9 @@ class HostLuns:
         """See ``Luns``."""
         work, device = self._lun(wwid).work, devices.find_lun(wwid)
 
+        if not is_empty and device.connected_paths():
+            await work.read("stamp", contents.require_pool(device))
+
         async def attempt(path: str) -> PathTrial:
             try:
                 return await work.read(f"trial {path}", contents.try_path(device, path))

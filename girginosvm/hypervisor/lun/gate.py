@@ -36,8 +36,7 @@ class GateDevice:
         async with self._changing:
             gate = await self.read()
             if gate.state == "missing":
-                table = f"0 {devices.find_lun(self._wwid).size_bytes // SECTOR_BYTES} error"
-                await self._dmsetup("create", self._name, "--table", table, lock=lock)
+                await self._create(lock)
             elif gate.state == "open" or not gate.size_bytes:  # one without a table was being created
                 await self._replace(lock, gate.size_bytes or devices.find_lun(self._wwid).size_bytes, "error")
             if (await self.read()).state != "closed":
@@ -48,7 +47,7 @@ class GateDevice:
         async with self._changing:
             lun, gate = devices.find_lun(self._wwid), await self.read()
             if gate.state == "missing":
-                raise not_open(self._wwid)
+                await self._create(lock)
             if gate != Gate(state="open", size_bytes=lun.size_bytes) or self._is_suspended():
                 await self._replace(lock, lun.size_bytes, f"linear {read_text(lun.directory / 'dev')} 0")
 
@@ -68,6 +67,10 @@ class GateDevice:
     def _is_suspended(self) -> bool:
         directory = devices.find_mapped(self._name)
         return directory is not None and read_text(directory / "dm/suspended") == "1"
+
+    async def _create(self, lock: int) -> None:
+        table = f"0 {devices.find_lun(self._wwid).size_bytes // SECTOR_BYTES} error"
+        await self._dmsetup("create", self._name, "--table", table, lock=lock)
 
     async def _replace(self, lock: int, size_bytes: int, target: str) -> None:
         await self._dmsetup("load", self._name, "--table", f"0 {size_bytes // SECTOR_BYTES} {target}", lock=lock)

@@ -16,6 +16,7 @@ from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.storage.lun import LunGroup, LunVolume, lun_pool_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.lun import contents, devices, programs
+from girginosvm.hypervisor.lun.active_volumes import mapped_name
 from girginosvm.hypervisor.lun.contents import MIN_LUN_BYTES, NOTES_AT, TAIL_BYTES, VOLUMES_AT
 from girginosvm.hypervisor.lun.gate import GateDevice, not_open
 from girginosvm.hypervisor.lun.programs import Output, Work
@@ -169,7 +170,7 @@ class VolumeGroup:
         if missing > sum(int(each.pvseg_size) for each in given):
             raise self._lost(scratch)
         if given:
-            await self._change(lock, "lvremove", "--yes", f"{self.name}/{scratch}")
+            await self.remove_volume(lock, scratch)
         if missing > 0:
             ranges = "".join(f":{each.pvseg_start}+{each.pvseg_size}" for each in given)
             await self._change(
@@ -177,7 +178,10 @@ class VolumeGroup:
             )
 
     async def remove_volume(self, lock: int, name: str) -> None:
-        """Delete a volume, if it exists."""
+        """Delete a volume, if it exists. LVM would also remove its device, which has to be a step of its own."""
+        path = f"/dev/{self.name}/{name}"
+        if devices.find_mapped(mapped_name(path)):
+            raise HostError("volume-failed", phrase("the disk {path} is still active on this node", path=path))
         with contextlib.suppress(_LostError):
             await self._change(lock, "lvremove", "--yes", f"{self.name}/{name}")
 

@@ -47,7 +47,9 @@ class Luns(Protocol):
         """Remove the reservation and all registrations. Only for a LUN that has no pool."""
 
     async def try_paths(self, wwid: str, *, is_empty: bool = False) -> tuple[PathTrial, ...]:
-        """Write on each path, past the gate, where no volume and no note is. An empty LUN gets zeros, and stays empty."""
+        """On each path, past the gate, read a block that no volume and no note has, and write the same bytes back.
+
+        Unless ``is_empty``, the LUN must have a pool: another user of it could change that block in between."""
 
     async def gate(self, wwid: str) -> Gate:
         """Read the table of the gate, without a question to the array."""
@@ -66,7 +68,8 @@ class Luns(Protocol):
     async def create_group(self, wwid: str, *, wipe: bool = False) -> None:
         """Create the volume group through the open gate, unless it exists.
 
-        Raises HostError ``disk-not-empty``, without a write, if the LUN has other data. ``wipe`` erases any."""
+        Raises HostError ``disk-not-empty``, without a write, if the LUN has other data. ``wipe`` erases any, even
+        a pool. An array may have data outside of the ranges that are examined and erased."""
 
     async def remove_group(self, wwid: str) -> None:
         """Let the LUN count as empty again. Raises HostError ``disk-not-empty`` while the group has a volume."""
@@ -84,7 +87,9 @@ class Luns(Protocol):
         """Read LVM's metadata through the open gate."""
 
     async def create_volume(self, path: str, size_bytes: int, node: str) -> None:
-        """Add an inactive volume that is unfinished on ``node``. Raises HostError ``disk-full``; also if it exists."""
+        """Add an inactive volume that is unfinished on ``node``. Raises HostError ``disk-full``.
+
+        If the name is taken, it raises ``volume-failed``."""
 
     async def finish_volume(self, path: str) -> None:
         """Declare that all data of a volume is on the LUN."""

@@ -61,6 +61,13 @@ Recommends:     libvirt-daemon-driver-secret
 Recommends:     lvm2
 # For storage pools on NFS.
 Recommends:     nfs-utils
+# For storage pools on a LUN.
+Recommends:     iscsi-initiator-utils
+Recommends:     device-mapper-multipath
+Recommends:     sg3_utils
+# For encrypted storage pools. systemd-creds loads the libraries of tpm2-tss on a host with a TPM.
+Recommends:     cryptsetup
+Recommends:     tpm2-tss
 # Installs virtio drivers in imported guests.
 Recommends:     virt-v2v
 # For encryption between nodes.

@@ -10,6 +10,6 @@ from tests.support.unit_devices import allowed_devices
 
 
 def test_each_device_is_allowed_by_its_numbers_and_has_its_name_in_a_comment() -> None:
-    devices = allowed_devices() - {("block-*", "")}
+    devices = allowed_devices() - {("block-*", ""), ("char-tpm", "")}  # the class tpm is in no module
     assert ("/dev/char/10:232", "/dev/kvm") in devices
     assert [device for device, name in devices if not (name and re.fullmatch(r"/dev/char/\d+:\d+", device))] == []

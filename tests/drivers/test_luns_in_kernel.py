@@ -1,4 +1,4 @@
-"""What only the real driver ``Luns`` has to get right: the host's own programs, and commands that wait in the kernel."""
+"""What only the real driver ``Luns`` meets: the programs of the host, and commands that wait in the kernel."""
 
 from __future__ import annotations
 

@@ -133,6 +133,7 @@ FEATURES: Final = (
     "backup.vm_summary.feature",
     "storage.lun_pool.feature",
     "storage.pool_encryption.feature",
+    "replication.lun_access.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

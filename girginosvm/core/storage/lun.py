@@ -104,6 +104,9 @@ class LunGroup(msgspec.Struct, frozen=True, kw_only=True):
 class LunLog(Protocol):
     """What the driver of a pool on a LUN asks of the cluster. Each method raises HostError if the log refuses."""
 
+    async def wait_for_admission(self, pool: str) -> None:
+        """Return when this node is admitted to the pool with this path. It waits for that for some seconds."""
+
     def turn(self, pool: str) -> AbstractAsyncContextManager[None]:
         """Return a block in which only this task changes LVM's metadata in the pool with this path.
 

@@ -78,6 +78,7 @@ MESSAGES: Final = {
     "step.copy-created": "node {node} is creating the new copy",
     "step.copy-connects": "waiting for a connection between {source} and {node} on TCP port {port}",
     "step.copy-sent": "copying the disks to {node}: {percent} %",
+    "step.lun-fence": "waiting until node {node} can no longer write to the LUN",
     "step.fence": "waiting until its former node can no longer write to its disks",
     "step.replica": "waiting until this node may write to the replicated disks",
     # Decisions about a failover, and why none would happen.

@@ -91,6 +91,9 @@ class LunPools:
 
     async def probe(self, path: str) -> SharedPoolState:
         """Raise HostError while no path is up, or the gate is not open. The array tells nothing about its health."""
+        if self._log is not None:
+            await self._require_path(path)
+            await self._log.wait_for_admission(path)
         await self.require_open(path)
         return SharedPoolState(identity="", health="ok")
 

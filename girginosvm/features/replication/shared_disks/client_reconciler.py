@@ -93,6 +93,7 @@ class ClientReconciler:
         pools = {pool.id: pool for pool in fenced_pools(reader) if is_claimed(reader, pool.id)}
         if not pools or reader.one("SELECT 1 FROM member WHERE id = ? AND witness", (node,)):
             return None
+        pools = {key: pool for key, pool in pools.items() if pool.kind.fence != "reservation"}  # see ``lun_access``
         fencing = [row for row in load_clients(reader, "c.state = 'fencing'") if row.pool in pools]
         ended = load_clients(reader, "c.node = ? AND c.state = 'fenced' AND c.has_ended", node)
         vm_nodes = {row.vm: reader.value("SELECT node FROM vm WHERE id = ?", (row.vm,)) or "" for row in fencing}

@@ -19,7 +19,8 @@ async def writes_stand_still(context: NodeContext, vm: str) -> bool:
     """Return whether a guest of another node cannot write to a pool that its node has lost. Raises HostError.
 
     On Ceph, a guest has a connection of its own for each disk, and an OSD ends its watch after 30 s of silence. On NFS
-    it shares the mount of its node, which reports the loss only when no guest gets data.
+    it shares the mount of its node, which reports the loss only when no guest gets data. On a LUN it shares the paths
+    and the gate of its node.
     """
 
     def load(reader: Reader) -> tuple[list[str], set[str]]:
@@ -27,7 +28,7 @@ async def writes_stand_still(context: NodeContext, vm: str) -> bool:
 
     disks, own = await context.read(load)
     for disk in disks:
-        if kind_of(disk).fence == "lock":
+        if kind_of(disk).fence != "blocklist":
             return True
         if not any(each.is_connected and each.address in own for each in await context.host.shared_pools.clients(disk)):
             return True

@@ -17,7 +17,9 @@ _CLIENTS: Final = "SELECT c.*, pool.path FROM disk_client c JOIN pool ON pool.id
 
 
 class Client(Record, frozen=True, kw_only=True):
-    """A connection to Ceph that was allowed to write. On NFS it is a node that may hold the locks of a former VM."""
+    """A connection to Ceph that was allowed to write. On NFS it is a node that may hold the locks of a former VM.
+
+    On a LUN it is the key of a node (``node_keys.py``)."""
 
     vm: str  # empty for the process of the pool
     pool: str

@@ -13,7 +13,8 @@ from girginosvm.features.replication.replica import without_copies
 from girginosvm.features.replication.replica.disks import request_iso
 from girginosvm.features.replication.shared_disks.records import has_only_fenced_disks, pools_of
 from girginosvm.features.shared.vm_view import VmView
-from girginosvm.features.storage.shared_pool.service import fence_obstacle
+from girginosvm.features.storage.shared_pool.records import shared_pools_of
+from girginosvm.features.storage.shared_pool.service import fence_obstacle, manual_failover_reason
 from girginosvm.state.records import Database
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -26,7 +27,7 @@ _UNKNOWN_HOST: Final = "lost"  # in place of the ID of a node
 def fence_node_clients(tx: Tx, vm: str, node: str) -> None:
     """Take the disks of a VM on shared pools from a node. No other node uses them before that has had its effect.
 
-    Call it before the VM gets its next generation.
+    On a LUN, the node loses the whole pool until it is admitted again. Call it before the VM gets its next generation.
     """
     for pool in pools_of(tx, vm):
         if pool.kind.fence == "lock":
@@ -174,6 +175,14 @@ def old_qemu_risk(db: Database, vm: str) -> Message | None:
     )
 
 
+def _costly_fence(db: Database, vm: str) -> Message | None:
+    return next(filter(None, map(manual_failover_reason, shared_pools_of(db, vm))), None)
+
+
 def failover_obstacle(db: Database, vm: str) -> Message | None:
     """Return why the disks of a VM may not go to another node unless a user has made sure that its host is off."""
-    return takeover_obstacle(db, vm) or (old_qemu_risk(db, vm) if is_safeguard_on(db, "nfs-qemu") else None)
+    return (
+        takeover_obstacle(db, vm)
+        or _costly_fence(db, vm)
+        or (old_qemu_risk(db, vm) if is_safeguard_on(db, "nfs-qemu") else None)
+    )

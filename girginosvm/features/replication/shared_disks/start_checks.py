@@ -12,6 +12,7 @@ from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.replication.lun_access.node_log import lun_log
 from girginosvm.features.replication.protection.commands import ReportUnprotected
 from girginosvm.features.replication.shared_disks import plan as plans
 from girginosvm.features.replication.shared_disks.commands import RecordClients
@@ -41,6 +42,8 @@ async def confirm_start(context: NodeContext, vm: str, *, is_recorded: bool) -> 
             if domain.power is PowerState.PAUSED and any(kind_of(each.path).fence == "lock" for each in domain.disks):
                 await confirm_resume(context, vm)
             return
+        if domain.power is PowerState.PAUSED:
+            await lun_log(context).confirm_resume([each.path for each in domain.disks])
     await propose_record(context, RecordClients(node=context.node, vm=vm))
     if ended := await find_ended(context, (vm,)):
         await report_ended(context, ended)

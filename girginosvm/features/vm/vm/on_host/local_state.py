@@ -25,6 +25,7 @@ class LocalState(msgspec.Struct, gc=False):
     done_generation: int = 0  # the newest generation that was observed as done, reported or not
     paused_generation: int = 0  # the generation in which the guest was last paused on request
     was_running: bool = False  # this process has seen the guest running
+    is_resuming: bool = False  # an I/O error had paused it when its last steps were planned
     resumed_ms: int = 0  # when it was resumed after a full disk had paused it
     crashed_generation: int = 0  # the generation in which a crashed guest was last ended
     crashed_ms: int = 0  # when that was

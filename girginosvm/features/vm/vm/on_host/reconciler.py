@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.guests.pauses import pause_problem
+from girginosvm.core.guests.pauses import IO_ERROR, pause_problem
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.texts.messages import message
@@ -241,7 +241,9 @@ class VmReconciler:
         state = self._states.of(vm)
         self._end_pause(_power_off_subject(vm), queue)  # QEMU has ended after all
         if queue.is_backing_off(vm.id):
-            is_outdated = state.planned_generation != vm.generation
+            # The admission to a LUN resumes the guests whose failed attempts have led to this pause.
+            has_continued = state.is_resuming and domain is not None and domain.power is PowerState.RUNNING
+            is_outdated = state.planned_generation != vm.generation or has_continued
         elif isinstance(state.cancellable_step, plans.EnsureVolume):
             is_outdated = bool(vm.deletion)  # a stopped VM still needs its disk
             if vm.generation > 1 and not is_outdated:  # a later request waits, or is done as it is one to stop
@@ -260,6 +262,7 @@ class VmReconciler:
         state = self._states.of(vm)
         observed = self._observed_vm(vm, state, host)
         state.planned_generation = vm.generation
+        state.is_resuming = observed.domain is not None and observed.domain.reason == IO_ERROR
         # Without a quorum the database does not have the newest generation that was reached.
         generation = max(vm.reported_generation, state.done_generation)
         steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)

@@ -228,6 +228,7 @@ class StepExecutor:
         if vm.firmware == Firmware.UEFI:
             variables = await context.read(lambda reader: uefi.logged_variables(reader, context, vm.id, vm.firmware))
         spec, reason = WarmStandbySpec(self.domain_spec(vm), variables), "it is missing or outdated"
+        await context.host.shared_pools.open_disks([disk.path for disk in vm.disks])
         try:
             async with warm_standbys(context).lock(vm.id):
                 if await context.host.warm_standbys.activate(spec, reboots=vm.reboot_requests):

@@ -17,7 +17,7 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("start_wait", "waits_for_storage", "start_after", "suspension"),
         *("restart_changes", "ours", "node", "addresses", "ssh", "ssh_note"),
         *("failover", "backups", "last_backup_at", "firewall"),
-        *("plan", "vcpu", "memory_mb", "disk_gb", "limits", "image"),
+        *("plan", "vcpu", "memory_mb", "disk_gb", "encryption", "in_clear_text", "limits", "image"),
         *("os", "firmware", "secure_boot", "tpm", "iso", "second_iso", "boot", "cpu_model", "machine_type", "pinning"),
         *("nested", "boot_disks", "disk_serials", "smbios_uuid"),
         *("disk_bus", "nic_model", "acceleration", "agent", "snapshots", "ssh_keys", "anti_affinity"),
@@ -79,6 +79,11 @@ _USUAL: Final[dict[str, Any]] = {
     "nic_model": "virtio",
     "overcommit_percent": 100,
 }
+_KEY_PLACES: Final = {
+    "tpm": "the key is sealed by the host's TPM",
+    "file": "the key is a file on the host's system disk",
+    "missing": "its host has no key that works",
+}
 _SOURCES: Final = {
     "project": "default of the project",
     "plan": "default of the plan",
@@ -95,6 +100,9 @@ def choose_fields(command: str, value: dict[str, Any]) -> dict[str, Any]:
     if command == "storage pool show":
         shared = value.get("shared") or {}
         value = value | shared | ({"tried_at": shared["fence_at"]} if shared else {})
+    if command == "vm show" and (encryption := value.get("encryption")):
+        key = _KEY_PLACES.get(encryption["key"], "its host has not found the disks")
+        value = value | {"encryption": f"encrypted pool; {key}", "in_clear_text": "; ".join(encryption["clear_text"])}
     names = FIELDS.get(command) or sorted(value, key=lambda name: name == "id")
     chosen = {name: value[name] for name in names if name in value and (name, value[name]) not in _USUAL.items()}
     if command == "vm show" and (value.get("state"), value.get("desired")) in (("running", "on"), ("stopped", "off")):

@@ -21,6 +21,9 @@ _WITH_WARNINGS: Final = (
     "vm order set",
     "vm order show",
     "quota default set",
+    # Only if they store data of an encrypted VM in clear text:
+    *("vm clone", "vm migrate", "vm disk move", "vm disk add", "vm disk attach", "vm hibernate", "vm snapshot create"),
+    *("vm export", "image create", "ha prepare"),
 )
 _WITH_SUMMARY: Final = ("vm adopt", "vm backup restore", "vm clone", "vm create", "vm placement")
 _DESTINATION_FAULTS: Final = {

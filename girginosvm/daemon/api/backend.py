@@ -22,6 +22,7 @@ from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.leader_contact import LeaderContact
 from girginosvm.daemon.api import authentication
 from girginosvm.daemon.api.center_promotion import check_center_opened
+from girginosvm.daemon.api.clear_text_warnings import with_clear_text_warnings
 from girginosvm.daemon.api.consoles import Consoles
 from girginosvm.daemon.api.duration_fields import with_duration_warnings
 from girginosvm.daemon.api.executor import Executor
@@ -174,6 +175,8 @@ class ApiBackend:
             )
         if isinstance(command, PromoteCenter):
             await check_center_opened(self._context.read, self._applied_index, result.value["node"])
+        if isinstance(result.value, dict) and result.value.get("operation"):
+            result = await self._context.read(partial(with_clear_text_warnings, result=result))
         if isinstance(command, NEW_VM_COMMANDS):
             return await self._context.read(lambda reader: with_summary(reader, result))
         return with_duration_warnings(command, result)

@@ -29,6 +29,7 @@ from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared import activity
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.expected_vm.service import runs_elsewhere
 from girginosvm.features.vm.snapshot.service import snapshots_of
 from girginosvm.features.vm.vm.options import get_options
@@ -259,6 +260,7 @@ def _plan_restoration(
     earlier.memory[placement.node] += vm.memory_bytes
     earlier.space[placement.node] += needs
     remarks += _losses(db, vm, present, spec)
+    remarks += clear_text.restore_remarks(db, pools.values(), placement.node, was_encrypted=spec.is_encrypted)
     remarks += _missing_isos(db, vm, placement.node)
     if takes_reserve:
         remarks.append(phrase("it takes memory that was reserved for failovers"))

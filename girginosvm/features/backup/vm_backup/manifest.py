@@ -86,6 +86,7 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_dedicated_cores: bool = False
     guest_probe: Text = ""
     is_replicated: bool = False
+    is_encrypted: bool = False  # a disk was in an encrypted pool
     image_name: Text = ""
     ssh_keys: Annotated[tuple[SshKey, ...], msgspec.Meta(max_length=MAX_KEYS)] = ()
     tags: Annotated[tuple[Tag, ...], msgspec.Meta(max_length=32)] = ()
@@ -116,14 +117,17 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _as_level_3(tx: Tx, spec: VmSpec) -> VmSpec:
-    spec = msgspec.structs.replace(spec, options=spec.options.without(options_after(3)))
+    spec = msgspec.structs.replace(spec, options=spec.options.without(options_after(3)), is_encrypted=False)
     return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None, excluded_disks=(), policy="")
 
 
 @since(level=4, before=_as_level_3)
 def spec_to_store(tx: Tx, spec: VmSpec) -> VmSpec:
     """Return a spec without the fields that nodes of an older release would drop, while the cluster may have those."""
-    return msgspec.structs.replace(spec, options=spec.options.without(options_after(tx.level)))
+    is_encrypted = spec.is_encrypted and tx.has_table("pool_key")
+    return msgspec.structs.replace(
+        spec, options=spec.options.without(options_after(tx.level)), is_encrypted=is_encrypted
+    )
 
 
 def encode_manifest(manifest: Manifest) -> bytes:

@@ -13,6 +13,7 @@ from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.replication.replica.service import uses_replicas
 from girginosvm.features.shared.restore_pause import present_line
 from girginosvm.features.storage.pool.service import get_pool
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.schedule.service import exported_schedules
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of, nics_of
@@ -46,6 +47,7 @@ def load_spec(reader: Reader | Tx, vm: Vm) -> VmSpec:
         has_dedicated_cores=find_pinning(reader, vm.id, vm.node) is not None,
         guest_probe=reader.value("SELECT probe FROM guest_probe WHERE vm = ?", (vm.id,)) or "",
         is_replicated=uses_replicas(reader, vm.id),
+        is_encrypted=clear_text.encrypted_pool_of(reader, vm.id) is not None,
         image_name=vm.image_name,
         ssh_keys=tuple(msgspec.json.decode(vm.ssh_keys)),
         tags=tuple(msgspec.json.decode(vm.tags)),

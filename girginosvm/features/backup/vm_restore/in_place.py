@@ -36,6 +36,7 @@ from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.storage.pool.space import bytes_on_file_system
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.snapshot import service as snapshots
 from girginosvm.features.vm.snapshot.former_disks import replace_some_disks
 from girginosvm.features.vm.vm import rows, tasks
@@ -266,6 +267,8 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
         for number in present
         if number not in chosen and number not in kept and not request.purge
     ]
+    is_encrypted = spec.is_encrypted or clear_text.encrypted_pool_of(db, vm.id) is not None
+    remarks += clear_text.restore_remarks(db, pools.values(), vm.node, was_encrypted=is_encrypted)
     if snapshots.snapshots_of(db, vm.id) and (copies or not kept):
         retained = phrase("the VM loses its snapshots; they stay in the retained disks")
         remarks += _remarks_on_purged_snapshots(db) if request.purge else [retained]

@@ -41,6 +41,7 @@ from girginosvm.features.network.network.records import Network, find_network, n
 from girginosvm.features.replication.protection import wishes
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.storage.pool.space import with_space
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.expected_vm.records import find_expected
 from girginosvm.features.vm.expected_vm.service import require_name_not_reserved
 from girginosvm.features.vm.hardware.plan_service import get_plan
@@ -179,6 +180,7 @@ def _fit_into_cluster(
             *remarks,
             *about_location,
             *lacking_disks(spec),
+            *clear_text.restore_remarks(db, pools.values(), request.node, was_encrypted=spec.is_encrypted),
         ),
     )
 

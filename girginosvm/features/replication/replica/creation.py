@@ -2,6 +2,7 @@
 
 from girginosvm.features.replication.replica.service import free_minor, free_port
 from girginosvm.features.shared.vm_view import VmView
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -37,3 +38,4 @@ def insert_copies(tx: Tx, vm: str, first: str, second: str) -> None:
     """Let two nodes create their copies. ``first`` is the VM's own node."""
     for number, node in enumerate((first, second)):
         tx.insert("replica", vm=vm, node=node, number=number, removing=0, keeps=0, booked=number)
+    clear_text.note_standby_copy(tx, vm, second)

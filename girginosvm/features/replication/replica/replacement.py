@@ -21,6 +21,7 @@ from girginosvm.features.replication.replica.disks import disks_of, request_iso
 from girginosvm.features.replication.replica.records import ObservedCopy
 from girginosvm.features.shared.vm_view import VmView
 from girginosvm.features.storage.pool.records import find_retained_disk_at
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -106,6 +107,7 @@ def replace_standby(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
         tx.insert("replica", vm=vm.id, node=second, number=1 - own_number, removing=0, keeps=0, booked=1)
     tx.execute("INSERT INTO replica_incomplete VALUES (?, ?) ON CONFLICT DO NOTHING", copy)
     request_iso(tx, *copy)
+    clear_text.note_standby_copy(tx, *copy)
 
 
 def _require_free_paths(tx: Tx, vm: VmView, node: str) -> None:

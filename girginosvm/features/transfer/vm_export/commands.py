@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_vm
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.storage.image import local_images
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.transfer.vm_export.records import ExportRef, ExportType, StoredExport, get_export
 from girginosvm.features.transfer.vm_export.tasks import ExportTask, ImageTask
 from girginosvm.features.vm.vm.records import Vm, disks_of
@@ -47,6 +48,7 @@ class CreateImage(Command, frozen=True, kw_only=True):
         row = get_own_vm(tx, self.vm)
         _choose_disks(tx, row, self.disk)
         local_images.require_free_name(tx, self.name)
+        clear_text.note_copy(tx, self.vm, clear_text.IMAGE)
         customer = customer_of_vm(tx, self.vm)
         task = ImageTask(
             image=tx.new_id(), name=self.name, disk=self.disk, node=row.node, customer=customer.id if customer else ""
@@ -93,6 +95,7 @@ class ExportVm(Command, frozen=True, kw_only=True):
             raise Conflict(
                 "disk-unsupported", detail, hint=phrase("choose a disk with --disk-number, or export an OVA")
             )
+        clear_text.note_copy(tx, self.vm, clear_text.EXPORT)
         stem = row.name if self.disk is None else f"{row.name}-disk{self.disk}"
         task = ExportTask(export=tx.new_id(), type=self.type, disks=disks, file=f"{stem}.{self.type}")
         return {"export": task.export, "operation": start_task(tx, row, task).operation}

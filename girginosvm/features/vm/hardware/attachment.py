@@ -15,6 +15,7 @@ from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.commands import get_retained_disk
 from girginosvm.features.storage.pool.records import RetainedDisk
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.hardware import disks
 from girginosvm.features.vm.hardware.disk_changes import disk_changes
 from girginosvm.features.vm.hardware.disk_tasks import CopyRetainedDiskTask, get_disk
@@ -84,6 +85,7 @@ class AttachDisk(Command, frozen=True, kw_only=True):
         if not self.other_customer:
             _require_same_customer(tx, row, retained)
         require_pools_for_standby(tx, row, [self.pool or retained.pool])
+        clear_text.note_copy(tx, self.vm, clear_text.DISK, [self.pool or retained.pool])
         way = disk_changes(tx, row)
         if self.replace is not None:
             return tasks.start_task(tx, row, way.replace(get_disk(tx, row, self.replace), retained))

@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.disk_change import service as changes
 from girginosvm.features.vm.hardware import legacy
 from girginosvm.features.vm.hardware.disk_changes import disk_changes
@@ -101,6 +102,7 @@ class AddDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm_for_change(tx, self.vm)
         number, pool = free_number(tx, row), storage.get_pool(tx, self.pool or disks_of(tx, self.vm)[0].pool)
+        clear_text.note_copy(tx, self.vm, clear_text.DISK, [pool.id])
         return tasks.start_task(tx, row, disk_changes(tx, row).add(number, pool, self.size_gb * GIB))
 
 

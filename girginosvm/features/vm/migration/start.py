@@ -22,6 +22,7 @@ from girginosvm.features.replication.shared_disks import service as shared_disks
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.migration import legacy
 from girginosvm.features.vm.migration.former_files.rows import book_files
 from girginosvm.features.vm.migration.handover import (
@@ -262,6 +263,7 @@ def _insert_migration(
         if protections.has_shared_standby(tx, row.id) and target not in protections.nodes_of(tx, row.id):
             shared_disks.set_standby(tx, row, target)  # the two nodes swap their parts, as with replicated disks
     disk_bytes = _insert_disks(tx, row, target, pools, booked)
+    clear_text.note_copy(tx, row.id, clear_text.DISK, pools.values(), target)
     tx.insert(
         "vm_migration",
         vm=row.id,

@@ -14,6 +14,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.pause import saved_memory
 from girginosvm.features.vm.pause.records import find_pause, is_hibernated
 from girginosvm.features.vm.pause.upkeep import end_pause
@@ -175,6 +176,7 @@ class HibernateVm(Command, frozen=True, kw_only=True):
             return OperationStarted(row.id, "", row.node)
         _require_guest(tx, tasks.get_own_vm(tx, row.id))
         pool = _pool_for_memory(tx, row)
+        clear_text.note_copy(tx, row.id, clear_text.MEMORY, [pool.id])
         require_space(tx, row.node, pool.id, row.memory_bytes)
         saved_memory.release(tx, row)  # a guest that has just continued may not have been reported yet
         task = HibernateTask(path=f"{pool.path}/{row.id}-{tx.new_id()}.memory")

@@ -25,6 +25,7 @@ from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.order.locations import within_location_of
 from girginosvm.features.vm.passthrough.allocation import with_new_devices
@@ -242,6 +243,9 @@ class CloneVm(Command, frozen=True, kw_only=True):
 
     def _insert_clone(self, tx: Tx, source: Vm, clone: str, disks: list[Disk], node: str) -> None:
         pools = self._first_pools(tx, source, disks, node != source.node)
+        clear_text.note_copy(tx, source.id, clear_text.CLONE, pools.values())
+        if node != source.node:
+            clear_text.note_copy(tx, source.id, clear_text.CLONE, self._final_pools(tx, disks)[0].values(), node)
         options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
         rows.insert_vm(

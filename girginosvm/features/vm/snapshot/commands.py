@@ -23,6 +23,7 @@ from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.passthrough.records import mappings_of
 from girginosvm.features.vm.passthrough.service import refuse_saved_memory
 from girginosvm.features.vm.pause.records import shown_consistency
@@ -263,6 +264,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     available_bytes = require_space(tx, vm.node, pool.id, vm.memory_bytes if memory else 0)
     if pool.id != disks[0].pool:
         available_bytes = require_space(tx, vm.node, disks[0].pool, 0)
+    clear_text.note_copy(tx, vm.id, clear_text.MEMORY, [pool.id] if memory else [])
     snapshot = tx.new_id()
     memory_path = f"{pool.path}/{vm.id}-{snapshot}.memory" if memory else ""
     return CreateSnapshotTask(

@@ -25,6 +25,7 @@ from girginosvm.features.replication.protection.wish_status import describe_prot
 from girginosvm.features.shared import selector
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.image import service as images
+from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.storage.shared_pool.service import waiting_among
 from girginosvm.features.vm.start_order.records import StartWait, links_of, shown_waits
 from girginosvm.features.vm.vm import records
@@ -432,6 +433,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             delete_protection=has_delete_protection(reader, self.vm),
             protect=wishes.is_wanted(reader, self.vm),
             protection=describe_protection(reader, details, is_on=details.power == "on"),
+            encryption=clear_text.describe_vm(reader, self.vm, row.node),
             start_after=[link.awaited_name for link in links_of(reader, self.vm)],
             suspension=describe_suspension(reader, self.vm),
             placement=_placement(reader, self.vm),

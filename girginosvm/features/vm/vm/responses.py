@@ -10,6 +10,7 @@ from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.cluster.operation.responses import Operation
 from girginosvm.features.replication.protection.wish_status import VmProtection
+from girginosvm.features.storage.pool_encryption.clear_text import VmEncryption
 from girginosvm.features.vm.start_order.records import StartWait
 
 
@@ -169,6 +170,7 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     delete_protection: bool = False
     protect: bool = False
     protection: VmProtection | None = None
+    encryption: VmEncryption | None = None
     start_after: list[str] = []
     suspension: SuspensionInfo | None = None
     placement: Placement | None

@@ -69,7 +69,7 @@ class Multipath(NamedTuple):
         """Return ``connected_paths``. Raises HostError ``pool-unavailable`` if there is none."""
         if paths := self.connected_paths():
             return paths
-        detail = phrase("this node has no path to LUN {wwid}; check that with: multipath -ll", wwid=self.wwid)
+        detail = phrase("no path from this node to LUN {wwid} is up; multipath -ll shows the paths", wwid=self.wwid)
         raise HostError("pool-unavailable", detail)
 
     def is_passive(self, path: str) -> bool:

@@ -89,6 +89,6 @@ class GateDevice:
 def not_open(wwid: str) -> HostError:
     """Return the error for work that needs an open gate."""
     detail = phrase(
-        "this node is not admitted to LUN {wwid} at present; girginosvm storage pool list shows why", wwid=wwid
+        "this node is not admitted to LUN {wwid}; it asks the cluster for that after a boot or a fence", wwid=wwid
     )
     return HostError("pool-unavailable", detail)

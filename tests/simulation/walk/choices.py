@@ -132,5 +132,5 @@ def is_plain(choices, vm):
 
 
 def can_have_snapshots(choices, vm):
-    thick = {pool.name for pool in choices.cluster.list("ListPools") if pool.kind == "lvm"}
+    thick = {pool.name for pool in choices.cluster.list("ListPools") if pool.kind in ("lvm", "lun")}
     return not vm.adopted and thick.isdisjoint(disk.pool for disk in vm.disks)

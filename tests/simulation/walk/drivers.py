@@ -18,14 +18,16 @@ from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_lun
 from girginosvm.hypervisor.fake.vm_drivers import FakeSnapshots
 from girginosvm.hypervisor.trial.fake import FakeTrials
 from tests.simulation.failover.simulated_drivers import MemoryState
+from tests.simulation.walk import luns
 from tests.simulation.walk.loop import require_alive
 
 _READS = ("observe", "facts", "uses", "problem", "addresses", "sizes", "read_tpm", "open_ports", "up_names")
 _READS += ("shared_pools.probe", "read_notes", "shared_pools.clients", "is_locked", "guest_users")
-_READS += ("probe_isolated",)
+_READS += ("probe_isolated", "luns.find", "luns.gate", "active_volumes", "read_group", "read_reservation")
 _REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
 _REPEATED += ("networking.",)
 _COPIES = ("send", "copy_disks", "volumes.copy", "export", "receive")
@@ -133,10 +135,13 @@ class Volumes(FakeVolumes):
 
     async def remove(self, path):
         await super().remove(path)
-        self.delete(path)
+        if not is_on_lun(path):
+            self.delete(path)
 
     def delete(self, path):
         """Delete a volume at once, with all that it contains."""
+        if is_on_lun(path):
+            luns.delete_by_hand(self._host, path)
         state = self._state.storage if is_shared_path(path) else self._state
         for section in ("volumes", "contents", "bases"):
             state.section(section).pop(path, None)

@@ -22,12 +22,14 @@ from girginosvm.hypervisor.fake.lun.pools import luns_of
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
 from girginosvm.hypervisor.fake.passthrough import FakePassthrough
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_lun
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
 from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.host_network.fake import FakeHostNetworking
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.packages.fake_boot import forget_network
+from girginosvm.hypervisor.pool_disks.fake import FakePoolDisks
 from tests.simulation.walk import drivers
 
 
@@ -54,7 +56,7 @@ class Host:
         self.firmware = FakeFirmwareStates(state, self.domains)
         self.guest_probes = FakeGuestProbes(state, self.domains)
         self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
-        self.passthrough = FakePassthrough(state)
+        self.passthrough, self.pool_disks = FakePassthrough(state), FakePoolDisks(state)
         self.overlays = FakeOverlays(state)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
         self.trials, self.usage = drivers.Trials(self), drivers.Usage(self)
@@ -107,6 +109,8 @@ class Host:
         if resource := self.replicas.find(path):
             contents = msgspec.json.decode(self.replicas.read(resource["vm"]) or "{}")
             self.replicas.write(resource["vm"], msgspec.json.encode(contents | {path: content}).decode())
+        elif is_on_lun(path):
+            self.shared_pools.write_as_program(path, content)
         elif self.path(path) in self.state.section("volumes"):
             self.state.section("contents")[self.path(path)] = content
 

@@ -12,7 +12,7 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.hypervisor.fake.pools import FakePlaces
-from tests.simulation.walk import balancing, guest_commands, lone_boots, lost_processes
+from tests.simulation.walk import balancing, guest_commands, lone_boots, lost_processes, luns
 from tests.support.shared_pools import CEPH, NFS, pool_command
 
 
@@ -104,8 +104,23 @@ async def add_shared_pools(run):
         await run.cluster.nodes[0].propose(pool_command(name, settings))
 
 
+async def add_lun_pool(run):
+    """Store the pool "lun" in the same way."""
+    await luns.add_pool(run.cluster)
+
+
+async def cut_path(run, node, port, seconds):
+    """Let one path of a host to the LUN be down until the end of the step, and wait."""
+    run.cluster.node(node).host.shared_pools.lun.cut_paths(port)
+    await asyncio.sleep(seconds)
+
+
+async def forget_reservation(run):
+    run.cluster.nodes[0].host.shared_pools.lun.forget_reservation()
+
+
 async def cut_storage(run, node, seconds):
-    """Let a host reach neither Ceph nor NFS until the end of the step, and wait."""
+    """Let a host reach no shared pool until the end of the step, and wait."""
     run.cluster.node(node).host.shared_pools.cut()
     await asyncio.sleep(seconds)
 
@@ -290,6 +305,7 @@ async def join_host(run):
 def end_faults(cluster):
     """Repair the hosts, and switch them on."""
     cluster.witness_is_on = True
+    luns.repair_paths(cluster)
     for node in cluster.nodes:
         node.host.state.failing.clear()
         node.host.state.fatal.clear()

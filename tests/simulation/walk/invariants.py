@@ -9,6 +9,7 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.backup.vm_restore.replication import due_vms
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.features.vm.snapshot.changed_disks import disks_inside
+from tests.simulation.walk import luns
 from tests.simulation.walk.devices import check_devices
 from tests.simulation.walk.placement_rules import wrong_members
 from tests.support.fake_network import answered_addresses
@@ -43,6 +44,7 @@ def find_violations(cluster):
     violations += check_devices(cluster)
     violations += wrong_members(cluster)
     violations += _check_shared_pools(cluster)
+    violations += luns.find_violations(cluster)
     violations += _check_saved_memory(cluster)
     check_usage(cluster.engine.reader)
     if cluster.engine.reader.has_table("vm_list"):

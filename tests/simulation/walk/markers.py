@@ -7,6 +7,7 @@ import itertools
 from collections import defaultdict
 
 from girginosvm.features.storage.pool.records import is_shared_path
+from girginosvm.hypervisor.fake.shared_storage.sections import is_on_lun
 
 _BLANK = frozenset({""})
 # The commands that replace or release disks, each with the event which says that it has done so. Its operation cannot
@@ -80,6 +81,9 @@ class Markers:
             try:
                 host.write_as_guest(vm.id, listed.path, marker)
             except BlockingIOError:  # DRBD has suspended the write: the guest still waits for it
+                if is_on_lun(listed.path):  # it waits in multipath, and may reach the array
+                    possible = self._states[vm.id].get(listed.number, _BLANK) | {marker}
+                    self._set(vm.id, self._states[vm.id] | {listed.number: possible})
                 continue
             except OSError as error:
                 if error.errno != errno.EIO:

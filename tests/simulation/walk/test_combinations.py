@@ -54,6 +54,10 @@ KINDS = {
     "nfs-stopped": ({"pool": "nfs"}, SNAPSHOT, STOP),
     "ceph-prepared": ({"pool": "ceph"}, PREPARE, SNAPSHOT),
     "nfs-prepared": ({"pool": "nfs"}, PREPARE, SNAPSHOT),
+    "lun": ({"pool": "lun"},),
+    "lun-stopped": ({"pool": "lun"}, STOP),
+    "lun-prepared": ({"pool": "lun"}, PREPARE),
+    "file-and-lun": ({}, ("AddDisk", {"size_gb": 1, "pool": "lun"})),
     "file-and-ceph": ({}, ("AddDisk", {"size_gb": 1, "pool": "ceph"}), WITH_MEMORY),
     "nfs-and-file": ({"pool": "nfs"}, ("AddDisk", {"size_gb": 1, "pool": "third"}), WITH_MEMORY),
 }
@@ -75,16 +79,22 @@ CHANGES = {
     "delete": [("DestroyVm", {"force": True})],
     "to-ceph": [("MigrateVm", {"target": "h2", "pool": "ceph"})],
     "to-nfs": [("MigrateVm", {"target": "h2", "pool": "nfs"})],
+    "to-lun": [("MigrateVm", {"target": "h2", "pool": "lun"})],
     "to-directory": [("MigrateVm", {"target": "h2", "pool": "second"})],
 }
-_TO_OTHER_POOL = ("to-lvm", "to-ceph", "to-nfs", "to-directory")
+_TO_OTHER_POOL = ("to-lvm", "to-ceph", "to-nfs", "to-lun", "to-directory")
 _OF_PREPARED = dict.fromkeys(("to-lvm", "to-directory", "move-pool", "move-disk"), "disk-unsupported")
 _OF_PREPARED |= {"replicate": "replica-exists"}
 _OF_REPLICATED = dict.fromkeys(_TO_OTHER_POOL, "replica-elsewhere") | dict.fromkeys(
     ("move-pool", "move-disk", "replicate"), "replica-exists"
 )
+_OF_THICK = {"snapshot": "snapshot-unsupported", "clone": "vm-running", "clone-elsewhere": "vm-running"}
 REFUSALS = {
-    "thick": {"snapshot": "snapshot-unsupported", "clone": "vm-running", "clone-elsewhere": "vm-running"},
+    "thick": _OF_THICK,
+    "lun": _OF_THICK,
+    "lun-stopped": {"snapshot": "snapshot-unsupported"},
+    "lun-prepared": _OF_THICK | _OF_PREPARED,
+    "file-and-lun": _OF_THICK | {"replicate": "disk-unsupported"},
     "replicated": _OF_REPLICATED,
     "replicated-thin": _OF_REPLICATED,
     "ceph-prepared": _OF_PREPARED,
@@ -99,7 +109,7 @@ REFUSALS = {
 
 
 def needs_shared_pools(kind, change):
-    return bool({"ceph", "nfs"} & {*kind.split("-"), *change.split("-")})
+    return bool({"ceph", "nfs", "lun"} & {*kind.split("-"), *change.split("-")})
 
 
 async def create(run, kind, has_shared_pools):
@@ -109,6 +119,7 @@ async def create(run, kind, has_shared_pools):
         assert await run.do("AddPool", name=name, **place) == ""
     if has_shared_pools:
         await run.do("add_shared_pools")
+        await run.do("add_lun_pool")
     await step(run, "upload_image", node="h1", name="cd", iso=True)
     options, *requests = KINDS[kind]
     if options is None:

@@ -72,11 +72,11 @@ async def add_protected_vm(run, **options):
     await step(run, "ArmHa")
 
 
-@pytest.mark.parametrize("pool", ["default", pytest.param("ceph", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("pool", ["default", *(pytest.param(each, marks=pytest.mark.soak) for each in ("ceph", "lun"))])
 def test_hosts_reboot_empty_and_one_at_a_time_and_get_the_versions_of_the_start(pool):
     async def sequence(run, hosts):
-        if pool == "ceph":
-            await step(run, "add_shared_pools")
+        if pool != "default":
+            await step(run, "add_lun_pool" if pool == "lun" else "add_shared_pools")
         await add_protected_vm(run, pool=pool)
         await step(run, "CreateVm", name="off", image="linux", node="h2", memory_mb=256, disk_gb=1, start=False)
         before = places(run)

@@ -311,3 +311,16 @@ def test_shared_pools_pass_each_step_and_one_that_a_node_lacks_fails():
         assert [line.partition(":")[0] for line in bench.lines("failed")] == ["h2 create nfs", "h2 create ceph"]
 
     on_bench(sequence)
+
+
+@pytest.mark.soak
+def test_pool_on_a_lun_passes_each_step_but_that_of_snapshots():
+    async def sequence(bench):
+        await incidents.add_lun_pool(bench._run)
+        await asyncio.sleep(20)
+        steps = [step for step in (await bench.test()).steps if step.subject == "lun"]
+        assert {(step.step, step.state) for step in steps if step.state != "passed"} == {("snapshot", "left-out")}
+        assert sum(step.step in ("handover", "resize") for step in steps) == 4
+        await bench.require_clean()
+
+    on_bench(sequence)

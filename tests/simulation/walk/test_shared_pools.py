@@ -1,4 +1,4 @@
-"""VMs on Ceph and NFS move without a copy, and have backups, imports and customers as others do."""
+"""VMs on Ceph, NFS and a LUN move without a copy, and have backups, imports and customers as others do."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up
 from tests.simulation.walk.test_migrations import failure, held, until
 
-each_pool = pytest.mark.parametrize("pool", ["ceph", pytest.param("nfs", marks=pytest.mark.soak)])
+_WITH_SNAPSHOTS = ["ceph", pytest.param("nfs", marks=pytest.mark.soak)]
+each_pool = pytest.mark.parametrize("pool", [*_WITH_SNAPSHOTS, pytest.param("lun", marks=pytest.mark.soak)])
+each_pool_with_snapshots = pytest.mark.parametrize("pool", _WITH_SNAPSHOTS)
 
 
 def with_shared_vm(sequence):
@@ -23,6 +25,8 @@ def with_shared_vm(sequence):
     def test(pool, **parameters):
         async def prepared(run):
             await step(run, "add_shared_pools")
+            if pool == "lun":
+                await step(run, "add_lun_pool")
             await step(run, "CreateVm", name="db", image="linux", node="h1", pool=pool, disk_gb=10)
             await sequence(run, pool, **parameters)
 
@@ -73,7 +77,7 @@ async def test_failed_migration_leaves_the_disk(run, pool):
 
 
 @pytest.mark.soak
-@each_pool
+@each_pool_with_snapshots
 @with_shared_vm
 async def test_former_and_retained_disks_are_used_from_another_node(run, pool):
     saved = contents(run)
@@ -144,7 +148,7 @@ async def test_end_of_a_customer_deletes_its_shared_disks_without_the_node_that_
 
 
 @pytest.mark.parametrize("pause_s", [pytest.param(0.2, marks=pytest.mark.soak), 2])
-@each_pool
+@each_pool_with_snapshots
 @with_shared_vm
 async def test_vm_migrates_right_after_a_snapshot_with_memory(run, pool, pause_s):
     """The report of the pause is in the log when the guest continues, or is still on its way."""

@@ -133,13 +133,13 @@ def search(seed, wanted):
     return simulate(scenario, seed)
 
 
-def walk(seed, steps=STEPS, extra=None, *, has_shared_pools=False, until_event=None):
+def walk(seed, steps=STEPS, extra=None, *, has_shared_pools=False, has_lun=False, until_event=None):
     """Take the walk of a seed, and return its ``Run``. ``extra`` has further actions. Raises BrokenInvariant."""
 
     async def scenario(world):
-        run = await Run.start(world, node_count=3 if has_shared_pools else 2)
-        if has_shared_pools:
-            await run.do("add_shared_pools")
+        run = await Run.start(world, node_count=3 if has_shared_pools or has_lun else 2)
+        if has_shared_pools or has_lun:
+            await run.do("add_lun_pool" if has_lun else "add_shared_pools")
             await run.do("ArmHa")
             await run.settle()
         walker = Walk(run, extra)

@@ -158,13 +158,19 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     },
     "storage pool check": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
     "storage pool claim": "The storage pool {pool} now belongs to this cluster.",
-    "storage pool set": "The storage pool {pool} was changed. Running guests keep the old user and key until they are "
-    "started again or migrate. To list the guests that still have another user: girginosvm storage pool check {pool}",
+    "storage pool set": {
+        "fence_resets=no": "A fence in the storage pool {pool} no longer resets the LUN. It relies on the array to "
+        "wait for the writes of the fenced host.",
+        "fence_resets": "A fence in the storage pool {pool} resets the LUN.",
+        "": "The storage pool {pool} was changed. Running guests keep the old user and key until they are started "
+        "again or migrate. To list the guests that still have another user: girginosvm storage pool check {pool}",
+    },
     "storage pool overcommit": "Thin disks may have {percent} of the space in the storage pool {pool}.",
     "storage pool extend": "The storage pool {pool} now has these disks.",
     "storage pool release": "The disks of {name} are empty again[, except on nodes that did not answer: {not_asked}].",
     "storage pool rm": {
         "keys=erased": "The storage pool {pool} was removed. Its keys are {keys}, and its disks are empty again.",
+        "lun": "The storage pool {pool} was removed. The nodes now release its LUN {lun}.",
         "": "The storage pool {pool} was removed. Its directory or volume group stays.",
     },
     "storage pool unlock": "The storage pool {pool} is unlocked on {node}. That host unlocks it by itself again.",

@@ -9,12 +9,14 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.user_commands import handling_request
 from girginosvm.features.storage.pool.commands import AddPool
 from girginosvm.features.storage.pool.handlers import add_pool
+from girginosvm.hypervisor.fake.lun.link import WWID
 from tests.simulation.walk.sequences import step
 from tests.support.shared_pools import KEY
 
 OPTIONS = {
     "ceph": {"ceph_monitors": "127.0.0.1", "ceph_pool": "vms", "ceph_user": "gvm", "key": KEY},
     "nfs": {"nfs": "127.0.0.1:/export"},
+    "lun": {"lun": WWID},
 }
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from girginosvm.core.storage.kinds import kind_of
-from girginosvm.core.storage.shared import CephSettings
+from girginosvm.core.storage.shared import CephSettings, LunSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.cluster.node.records import all_nodes
@@ -57,7 +57,7 @@ def _settings_of_pool(db: Database, path: str) -> list[str]:
     settings = shared.settings
     if isinstance(settings, CephSettings):
         return [settings.pool, settings.user, *(re.sub(r":\d+$", "", monitor) for monitor in settings.monitors)]
-    return [settings.server]
+    return [settings.wwid if isinstance(settings, LunSettings) else settings.server]
 
 
 class Anonymizer:

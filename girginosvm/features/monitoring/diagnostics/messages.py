@@ -218,6 +218,7 @@ MESSAGES: Final = {
     "pool.fencing": "VMs in pool {name} that wait until their former node is fenced: {count} ({names})",
     "pool.no-writes": "pool {name} is full, and takes no writes",
     "pool.ceph": "pool {name}: Ceph reports: {why}",
+    "pool.lun": "pool {name}: {what}",
     "pool.clients": "unknown clients that have a disk of pool {name} open: {count}",
     "pool.orphans": "disks in pool {name} that belong to no VM: {count}",
     "pool.fence-failed": "pool {name} has failed its fencing test, so its VMs cannot fail over: {why}",
@@ -390,6 +391,7 @@ ADVICE: Final = {
     "pool.show": "girginosvm storage pool show {name}",
     "pool.check": "girginosvm storage pool check {name}",
     "pool.fencing": "girginosvm status --incident; girginosvm storage pool check {name}",
+    "pool.lun": "{remedy}",
     "pool.ceph": "on a host of Ceph: ceph health detail",
     "pool.shared": (
         "give each node its own directory, mounted at {path}; or move the disks to a pool "

@@ -1,14 +1,15 @@
-"""The checks of who else uses the storage of VMs, and of pools on Ceph and NFS."""
+"""The checks of who else uses the storage of VMs, and of shared pools."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
+from girginosvm.features.monitoring.alert.rules.luns import lun_findings
 from girginosvm.features.monitoring.alert.rules.shared_pools import waiting_fences
 from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.messages import check_result
-from girginosvm.features.monitoring.diagnostics.responses import Check
+from girginosvm.features.monitoring.diagnostics.responses import Check, State
 from girginosvm.features.replication.protection.service import PREPARED_VMS
 from girginosvm.features.storage.shared_pool import records, service
 from girginosvm.features.storage.shared_pool.records import SharedPool
@@ -39,7 +40,7 @@ def check_guest_storage(facts: Facts) -> list[Check]:
 
 
 def check_shared_pools(situation: Situation) -> list[Check]:
-    """No guest waits for Ceph or NFS, the storage is healthy, and its fence is proved.
+    """No guest waits for a shared pool, the storage is healthy, and its fence is proved.
 
     Only the database is asked, because the storage may hang. The check of all pools reports those that are not claimed.
     """
@@ -48,6 +49,7 @@ def check_shared_pools(situation: Situation) -> list[Check]:
         if pool.is_claimed:
             is_current = service.reaches(db, pool.id, situation.node)
             results += (*_waits(db, pool), *(_findings(db, pool) if is_current else ()), _fence(db, pool))
+            results += _on_lun(db, pool, situation.now_ms)
     return results
 
 
@@ -74,6 +76,12 @@ def _findings(db: Reader, pool: SharedPool) -> Iterator[Check]:
         yield check_result("pool", "fail", "pool.clients", "pool.show", name=name, count=len(clients))
     if orphans := records.orphans_in(db, pool.id):
         yield check_result("pool", "warn", "pool.orphans", "pool.show", name=name, count=len(orphans))
+
+
+def _on_lun(db: Reader, pool: SharedPool, now_ms: int) -> Iterator[Check]:
+    for kind, text, advice in lun_findings(db, pool, now_ms):
+        state: State = "fail" if kind in ("forgotten", "waiting") else "warn"
+        yield check_result("pool", state, "pool.lun", "pool.lun", name=pool.name, what=[text], remedy=[advice])
 
 
 def _fence(db: Reader, pool: SharedPool) -> Check:

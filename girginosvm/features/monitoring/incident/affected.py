@@ -32,7 +32,7 @@ SELECT vm.id, vm.node, ifnull(f.state, '') AS state, ifnull(f.at_ms, 0) AS at_ms
 FROM json_each(?) j CROSS JOIN vm ON vm.id = j.value LEFT JOIN vm_found f ON f.vm = vm.id ORDER BY vm.id"""
 _IN_POOL: Final = """SELECT vm.id FROM vm WHERE node = (SELECT id FROM node WHERE name = ?)
 AND EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND d.pool = ?) ORDER BY vm.id"""
-# Guests stay `running` while Ceph or NFS does not answer. A refused key or a missing claim does not stop them.
+# Guests stay `running` while a shared pool does not answer. A refused key or a missing claim does not stop them.
 _WAITING: Final = """SELECT vm.id FROM shared_pool s CROSS JOIN pool_found f ON f.pool = s.pool
 CROSS JOIN vm ON vm.node = f.node WHERE f.problem_code = 'pool-unavailable'
 AND EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND d.pool = s.pool) ORDER BY vm.id"""

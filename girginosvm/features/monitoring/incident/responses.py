@@ -33,7 +33,7 @@ class IncidentCause(msgspec.Struct, frozen=True, kw_only=True):
     but does not report; or a `pool` on ``node``. ``vms``: how many VMs the node has, or the pool there.
     ``host_answers``: the node's host still tells its state. ``stranded``: all VMs of the node are listed, and none can
     be recovered now. ``since`` is null if it is not known. ``why`` has the details in English, and ``reason`` for
-    translation. A pool on Ceph or NFS is one cause: ``nodes`` has all that have lost it, and ``node`` the first few.
+    translation. A shared pool is one cause: ``nodes`` has all that have lost it, and ``node`` the first few.
     ``unclaimed``: it waits for `storage pool claim`."""
 
     kind: Literal["quorum", "node", "silent", "pool"]
@@ -63,7 +63,7 @@ class IncidentVm(msgspec.Struct, frozen=True, kw_only=True):
     ``backup_at`` on ``target``; neither, if that is `impossible`; `recover` it in a way that only the dry run
     shows, since too many VMs are listed; bring back the `quorum`; `reconnect` its node; repair its `pool`;
     `inspect` the VM; `power-off` the host of ``former_node``; `deletion`: it is deleted when its node returns.
-    `take-over`: ``target`` can run it from its disks on Ceph or NFS. A guest that waits for these is `frozen`.
+    `take-over`: ``target`` can run it from its disks in shared pools. A guest that waits for these is `frozen`.
     ``next`` says that in English. It ends in ``why``, which is ``reason`` in English."""
 
     id: str

@@ -66,7 +66,7 @@ def _shared_pool_gauges(reader: Reader, heard: dict[str, str]) -> list[Gauge]:
     proved = [(labels, int(shared.fence_obstacle(reader, pool.id) is None)) for labels, pool in pools]
     waiting = [(labels, len(shared.waiting_vms(reader, pool))) for labels, pool in pools]
     return [
-        Gauge("shared_pool_reachable", "1 if the node reaches the pool on Ceph or NFS.", reached),
+        Gauge("shared_pool_reachable", "1 if the node reaches the shared pool.", reached),
         Gauge("shared_pool_capacity_bytes", "Size of the pool.", capacity),
         Gauge("shared_pool_free_bytes", "Free space of the pool.", free),
         Gauge("shared_pool_health", "1 for each pool; its label has what the storage reports.", health),

@@ -133,7 +133,7 @@ async def set_pool(pool: SharedPool, settings: LunSettings, request: requests.Se
         raise invalid("trust_abort", phrase("the only setting of a pool on a LUN is --trust-abort or --no-trust-abort"))
     changed = msgspec.structs.replace(settings, trust_abort=request.trust_abort)
     command = commands.StorePoolSettings(pool=pool.id, revision=pool.revision, settings=changed, key="")
-    return dict(await propose_as_user(command))
+    return dict(await propose_as_user(command)) | {"fence_resets": "no" if request.trust_abort else "yes"}
 
 
 async def claim_pool(context: NodeContext, pool: SharedPool, settings: LunSettings) -> dict[str, str]:

@@ -217,6 +217,7 @@ class RemovePool(Command, frozen=True, kw_only=True):
     """The pool must not have any disks left, neither of VMs nor retained ones.
 
     An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again.
+    The LUN of a claimed pool counts as empty when all nodes have left it, unless it has orphans.
     """
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]

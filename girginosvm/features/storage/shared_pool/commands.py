@@ -38,7 +38,7 @@ _Proof = Annotated[FenceProof, field("Result of the fencing test.")]
 def require_no_rehearsal(db: Database) -> None:
     """Raise Conflict ``pool-rehearsal``: the original cluster still uses the storage."""
     if is_rehearsal(db):
-        raise Conflict("pool-rehearsal", phrase("a rehearsal does not connect to storage pools on Ceph or NFS"))
+        raise Conflict("pool-rehearsal", phrase("a rehearsal does not connect to shared storage pools"))
 
 
 def require_new(db: Database, name: str, settings: Settings) -> None:

@@ -48,7 +48,7 @@ def get_shared_pool(db: Database, pool: str) -> SharedPool:
     if row := find_shared_pool(db, pool):
         return row
     if local := find_pool(db, pool):
-        detail = phrase("storage pool {name} is not on Ceph or NFS", name=local.name)
+        detail = phrase("storage pool {name} is not on Ceph, NFS or a LUN", name=local.name)
         raise Conflict("pool-not-shared", detail, hint=f"girginosvm storage pool show {local.name}")
     raise NotFound("pool-missing", phrase("there is no storage pool {pool}", pool=pool))
 

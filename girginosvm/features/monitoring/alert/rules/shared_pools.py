@@ -1,14 +1,16 @@
-"""Rules about pools on Ceph and NFS. Such a pool has one alert for each problem, however many nodes see it."""
+"""Rules about shared pools. Such a pool has one alert for each problem, however many nodes see it."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from itertools import groupby
 from typing import Final
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.monitoring.alert.lifecycle import Cause
+from girginosvm.features.monitoring.alert.rules.luns import lun_findings
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, command, first_names
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.storage.shared_pool import records, service
@@ -17,10 +19,16 @@ from girginosvm.state.records import Database, Record
 
 _LOSSES: Final = """SELECT f.node, f.problem FROM pool_found f JOIN node ON node.id = f.node
 WHERE f.pool = ? AND f.problem <> '' ORDER BY node.name, node.id"""
-_FENCES: Final = """SELECT c.vm, vm.name, c.pool, min(c.since_ms) AS since_ms, max(c.problem) AS problem
-FROM disk_client c CROSS JOIN vm ON vm.id = c.vm WHERE c.state = 'fencing'
-GROUP BY c.pool, c.vm ORDER BY c.pool, vm.name, c.vm"""
+# On a LUN a whole node is fenced, and the VMs wait that it has lost while it had their volumes.
+_FENCES: Final = """SELECT vm, name, pool, min(since_ms) AS since_ms, max(problem) AS problem FROM (
+  SELECT c.vm, vm.name, c.pool, c.since_ms, c.problem FROM disk_client c CROSS JOIN vm ON vm.id = c.vm
+  WHERE c.state = 'fencing'
+  UNION ALL SELECT vm.id, vm.name, c.pool, c.since_ms, c.problem FROM disk_client c
+  CROSS JOIN lun_volume v ON v.node = c.node AND v.pool = c.pool CROSS JOIN vm_disk d ON d.path = v.path
+  CROSS JOIN vm ON vm.id = d.vm AND vm.node <> c.node WHERE c.state = 'fencing' AND +c.vm = ''
+) GROUP BY pool, vm ORDER BY pool, name, vm"""
 _OVERVIEW: Final = "girginosvm storage pool list"
+_LISTED_FINDINGS: Final = 3
 _USUAL_LEASE_S: Final = 90  # of an NFS server that does not tell its own
 
 
@@ -101,10 +109,16 @@ def unreached_pools(situation: Situation) -> Iterator[Cause]:
         yield _cause(
             pool,
             _with_waiting(message, service.waiting_vms(db, pool)),
-            phrase("check its servers and the network to them: girginosvm storage pool check {name}", name=pool.name),
+            _loss_advice(pool),
             is_hidden=not (unexpected and pool.is_claimed),
             since_ms=min(service.lost_at_ms(db, pool.id, node) for node in nodes),
         )
+
+
+def _loss_advice(pool: SharedPool) -> Message:
+    if pool.kind.fence == "reservation":
+        return phrase("check the array and the paths to it: girginosvm storage lun list")
+    return phrase("check its servers and the network to them: girginosvm storage pool check {name}", name=pool.name)
 
 
 def _is_full(pool: SharedPool) -> bool:
@@ -180,6 +194,19 @@ def _late_fences(situation: Situation) -> Iterator[Cause]:
         yield _cause(pool, message, fence_advice(pool), is_hidden=not pool.is_claimed, since_ms=since_ms)
 
 
+def _on_luns(kind: str, situation: Situation) -> Iterator[Cause]:
+    for pool in records.shared_pools(situation.db):
+        if found := [each for each in lun_findings(situation.db, pool, situation.now_ms) if each.kind == kind]:
+            what = clauses(each.text for each in found[:_LISTED_FINDINGS])
+            message = phrase("storage pool {pool}: {what}", pool=pool.name, what=what)
+            yield _cause(pool, message, found[0].advice, is_hidden=False)
+
+
+def _waits_for_fences(situation: Situation) -> Iterator[Cause]:
+    yield from _late_fences(situation)
+    yield from _on_luns("waiting", situation)
+
+
 def fence_advice(pool: SharedPool) -> Message:
     """Return what to do about a fence that takes too long."""
     if pool.kind.fence == "lock":
@@ -233,7 +260,7 @@ RULES: Final = (
     ),
     Rule(
         name="pool-unclaimed",
-        description=phrase("a storage pool on Ceph or NFS is not claimed"),
+        description=phrase("a shared storage pool is not claimed"),
         severity="critical",
         delay_s=120,
         find=_unclaimed,
@@ -242,10 +269,28 @@ RULES: Final = (
     ),
     Rule(
         name="fence-waiting",
-        description=phrase("a failover waits until the former node is fenced"),
+        description=phrase("a failover or a change of disks waits until a node is fenced"),
         severity="critical",
         delay_s=30,
-        find=_late_fences,
+        find=_waits_for_fences,
+        overview=_OVERVIEW,
+        interval_s=30,
+    ),
+    Rule(
+        name="lun-reservation-lost",
+        description=phrase("an array has lost the reservation of a LUN"),
+        severity="critical",
+        delay_s=0,
+        find=partial(_on_luns, "forgotten"),
+        overview=_OVERVIEW,
+        interval_s=30,
+    ),
+    Rule(
+        name="lun-degraded",
+        description=phrase("a path to a LUN is down, or the LUN needs attention"),
+        severity="warning",
+        delay_s=300,
+        find=partial(_on_luns, "degraded"),
         overview=_OVERVIEW,
         interval_s=30,
     ),
@@ -260,7 +305,7 @@ RULES: Final = (
     ),
     Rule(
         name="pool-orphan",
-        description=phrase("a disk on Ceph or NFS belongs to no VM"),
+        description=phrase("a disk in a shared storage pool belongs to no VM"),
         severity="warning",
         delay_s=3600,
         find=_orphans,

@@ -40,6 +40,7 @@ _EVENTS_OF_NODES = {
     *("vm.standby-set", "vm.protection-waits", "vm.protection-stays"),
     *("vm.left-off", "vm.continued", "vm.memory-discarded"),
     "backup.work-taken-over",
+    *("pool.node-fenced", "pool.disk-kept", "pool.reservation-lost"),
     *("balance.planned", "balance.move-began"),
     "node.replication-address",
     *("vm.backups-verified", "vm.restore-remark"),

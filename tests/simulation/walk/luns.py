@@ -12,7 +12,10 @@ POOL = lun_pool_path(WWID)
 LUN_ACTIONS = {
     "cut_path": (4, lambda c: {"node": c.node(), "port": c.one(0, 1), "seconds": c.one(0, 1, 8)}),
     "forget_reservation": (2, lambda c: {}),
+    "FenceNode": (4, lambda c: {"pool": "lun", "node": c.node()}),
 }
+LUN_REPORTS = {"BeginLunClaim", "ReportLunClaimed", "BeginAdmission", "ConfirmAdmission", "BeginLunFence"}
+LUN_REPORTS |= {"ReportLunFence", "RecordVolumes", "ReportVolumesEnded", "TakeTurn", "EndTurn"}
 
 
 def _link(node):

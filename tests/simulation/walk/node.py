@@ -18,6 +18,7 @@ from girginosvm.features.ha.failover.queries import CheckCopies
 from girginosvm.features.monitoring.balance.queries import ShowRecentLoad
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.lun_pool.requests import DoLunStep
 from girginosvm.features.storage.shared_pool.requests import TryPool
 from girginosvm.features.vm.start_order.queries import CheckGuests
 from girginosvm.hypervisor.fake.leases import fake_guests
@@ -121,6 +122,8 @@ class Node:
             return self._ask(node, request, CheckCopies())
         if "/recent-load" in request.path:
             return self._ask(node, request, ShowRecentLoad(node=node))
+        if request.path.startswith(DoLunStep.action.path):
+            return self._ask(node, request, DoLunStep(step=unquote(request.path.partition("=")[2])))
         if request.path.startswith(TryPool.action.path):
             return self._ask(node, request, TryPool(step=unquote(request.path.partition("=")[2])))
         if request.path.startswith("/v1/membership/"):

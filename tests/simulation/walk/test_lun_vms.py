@@ -108,6 +108,28 @@ async def test_retained_disk_goes_to_a_running_vm_of_another_node(run, pool):
 
 
 @soak
+def test_deletion_names_the_absent_node_that_has_the_volume_active_and_succeeds_after_its_fence():
+    async def sequence(run):
+        await step(run, "add_lun_pool")
+        await step(run, "CreateVm", name="db", image="linux", node="h2", pool="lun", memory_mb=512)
+        await step(run, "DestroyVm", vm="db", force=True)
+        await run.do("cut_power", node="h2", seconds=40)
+        (disk,) = run.cluster.list("ListDisks")
+        assert await run.do("DeleteDisk", disk=disk.id) == ""
+        await until(run, lambda: failed(run), 120)
+        (operation,) = run.cluster.list("ListOperations", filter="state=failed")
+        assert (operation.problem.detail.endswith("storage pool fence lun h2"), list(volumes(run))) == (
+            True,
+            [disk.path],
+        )
+        assert await run.do("FenceNode", pool="lun", node="h2") == ""
+        assert await run.do("DeleteDisk", disk=disk.id) == ""
+        await until(run, lambda: not volumes(run), 120)
+
+    run_sequence(sequence, node_count=3)
+
+
+@soak
 @pytest.mark.parametrize("options", [{}, {"node": "h2"}, {"node": "h2", "pool": "thick"}, {"pool": "default"}])
 @with_vm
 async def test_stopped_vm_is_cloned_while_its_volume_is_inactive(run, options):

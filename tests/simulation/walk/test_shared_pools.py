@@ -141,6 +141,7 @@ async def test_end_of_a_customer_deletes_its_shared_disks_without_the_node_that_
     assert await run.do("CreateCustomer", name="acme", email="ops@acme.io") == ""
     await step(run, "ChangeVm", vm="db", project="acme")
     await step(run, "DestroyVm", vm="db", force=True)
+    await run.do("wait", seconds=70)  # until h1 has given up a volume on a LUN
     await run.do("cut_power", node="h1", seconds=40)
     assert await run.do("EndCustomer", customer="acme") == ""
     await until(run, lambda: not run.cluster.list("ListOperations", filter="state=running"), 120)

@@ -15,6 +15,7 @@ from tests.simulation.walk.balancing import BALANCE_COMMANDS, BALANCE_REPORTS
 from tests.simulation.walk.exports import EXPORT_COMMANDS
 from tests.simulation.walk.imports import IMPORT_COMMANDS, IMPORT_REPORTS
 from tests.simulation.walk.lone_boots import LONE_BOOTS
+from tests.simulation.walk.luns import LUN_REPORTS
 from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
 from tests.simulation.walk.rare_reports import SEQUENCES, reached_by
 from tests.simulation.walk.recoveries import RECOVERY_COMMANDS
@@ -70,7 +71,7 @@ def test_every_command_is_in_the_walk_or_has_a_reason():
     left_out = [command for names in LEFT_OUT.values() for name in names for command in features.get(name, [name])]
     of_backups = [*BACKUP_COMMANDS, *BACKUP_REPORTS, *RESTORE_COMMANDS, *RESTORE_REPORTS, *EXPORT_COMMANDS]
     of_backups += [*IMPORT_COMMANDS, *IMPORT_REPORTS, *RECOVERY_COMMANDS, "PromoteVm", *SHARED_REPORTS]
-    of_backups += [*BALANCE_COMMANDS, *BALANCE_REPORTS]
+    of_backups += [*BALANCE_COMMANDS, *BALANCE_REPORTS, "FenceNode", *LUN_REPORTS]
     assert sorted([*COMMANDS, *SENT_BY_NODES, *of_backups, *GRANT_COMMANDS, *left_out]) == sorted(REGISTRY.commands)
 
 

@@ -113,7 +113,11 @@ export async function send(method, path, body = {}, key = newKey(), why = "") {
   };
   try {
     const answer = await request(path, { method, extraHeaders, body: JSON.stringify(body) });
-    return answer.status === 204 ? null : await answer.json();
+    const result = answer.status === 204 ? null : await answer.json();
+    // Any request that begins work can have warnings, such as that a copy of an encrypted disk is in clear text.
+    if (result?.warnings_said?.length && "operation" in result)
+      import("./components/operation_toast.js").then((toasts) => toasts.showWarnings(result));
+    return result;
   } catch (problem) {
     if (problem.code !== "vm-hibernated" || !(await isMemoryDiscarded(path, body))) throw problem;
     return send(method, path, body, newKey(), why);

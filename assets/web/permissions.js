@@ -91,6 +91,7 @@ const FORM_PERMISSIONS = {
   "storage/empty/new": "pool.create",
   "storage/ceph/new": "pool.create",
   "storage/nfs/new": "pool.create",
+  "storage/lun/new": "pool.create",
   "plans/new": "plan.change",
   "settings/users/new": "user.create",
   "settings/tokens/new": "token.create",

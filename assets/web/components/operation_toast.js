@@ -9,7 +9,7 @@ const RUNNING_MS = 60_000;
 const WARNING_MS = 30_000;
 const MAX_WARNINGS = 3; // of a batch; the events have all
 
-/** Show the warnings in the answer to a request that starts guests. */
+/** Show the warnings in the answer to a request. `send` does that for each one that begins work. */
 export async function showWarnings({ warnings = [], warnings_said: said = [] }) {
   if (said.length) await loadErrorTexts();
   said.slice(0, MAX_WARNINGS).forEach((warning, n) => toast(translateMessage(warning) ?? warnings[n], "attn", WARNING_MS));

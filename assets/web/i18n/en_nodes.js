@@ -61,7 +61,7 @@ export default {
   "view.unprotected": "Not protected",
   "protect": "Protect VMs…",
   "protect.title": "Protect VMs",
-  "protect.say": "A protected VM has a standby node, where it restarts if its host fails. Disks on Ceph or NFS stay where they are. Local disks are copied to that node: the VM keeps running, and pauses for a moment at the end. If no node has room, the VM waits for one.",
+  "protect.say": "A protected VM has a standby node, where it restarts if its host fails. Disks in shared pools stay where they are. Local disks are copied to that node: the VM keeps running, and pauses for a moment at the end. If no node has room, the VM waits for one.",
   "protect.disarmed": "Automatic failover is off. The VMs restart by themselves only after it is switched on.",
   "protect.few-nodes": "Replication needs two nodes, and automatic failover three. The third can be a witness.",
   "protect.nothing": "There is no VM without a standby node.",

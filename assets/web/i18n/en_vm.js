@@ -121,6 +121,8 @@ export default {
   "new-vm.choose": "Choose one",
   "new-vm.pool.shared": "shared by the nodes",
   "new-vm.pool.local": "on the node's own disks",
+  "new-vm.pool.encrypted": "encrypted, on the node's own disks",
+  "vm-encrypted.part": "Partly encrypted",
   "incoming.locked.say": "No connection reaches the VM, not even SSH.",
   "incoming.open.say": "The firewall is off.",
   "new-vm.protect": "Restart on another node if its host fails",

@@ -61,7 +61,7 @@ export default {
   "view.unprotected": "Korumasız",
   "protect": "Sanal makineleri koru…",
   "protect.title": "Sanal makineleri koru",
-  "protect.say": "Korunan sanal makinenin bir standby düğümü olur; sunucusu arızalanırsa orada yeniden başlar. Ceph veya NFS üzerindeki diskler yerinde kalır. Yerel diskler o düğüme kopyalanır; makine çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar. Hiçbir düğümde yer yoksa yer açılana kadar bekler.",
+  "protect.say": "Korunan sanal makinenin bir standby düğümü olur; sunucusu arızalanırsa orada yeniden başlar. Paylaşımlı havuzlardaki diskler yerinde kalır. Yerel diskler o düğüme kopyalanır; makine çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar. Hiçbir düğümde yer yoksa yer açılana kadar bekler.",
   "protect.disarmed": "Otomatik yük devretme kapalı. Sanal makineler ancak bu özellik açıldıktan sonra kendiliğinden yeniden başlar.",
   "protect.few-nodes": "Replikasyon için iki, otomatik yük devretme için üç düğüm gerekir. Üçüncüsü bir tanık olabilir.",
   "protect.nothing": "Standby düğümü olmayan sanal makine yok.",

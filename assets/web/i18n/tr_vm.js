@@ -121,6 +121,8 @@ export default {
   "new-vm.choose": "Seçin",
   "new-vm.pool.shared": "düğümler arasında paylaşımlı",
   "new-vm.pool.local": "düğümün kendi disklerinde",
+  "new-vm.pool.encrypted": "şifreli, düğümün kendi disklerinde",
+  "vm-encrypted.part": "Kısmen şifreli",
   "incoming.locked.say": "Sanal makineye SSH dahil hiçbir bağlantı ulaşmaz.",
   "incoming.open.say": "Güvenlik duvarı devre dışı.",
   "new-vm.protect": "Sunucusu arızalanırsa başka düğümde yeniden başlat",

@@ -132,13 +132,13 @@ const FORMS = {
     },
   },
 };
-const PAGE_OF_FORM = { users: "settings", tokens: "settings", vpc: "network", empty: "storage", ceph: "storage", nfs: "storage" };
+const PAGE_OF_FORM = { users: "settings", tokens: "settings", vpc: "network", empty: "storage", ceph: "storage", nfs: "storage", lun: "storage" };
 
 const PLAIN_BEHAVIOUR = {
   toSend: (values) => values,
   update() {}, // after each change of a field
   status: () => "", // the text beside the buttons
-  ready() {}, // awaited before the request
+  ready() {}, // awaited before the request, which `false` prevents
   sent() {}, // awaited after it, with the answer
   again() {}, // a list has changed
   end() {},
@@ -283,7 +283,10 @@ function drawForm(element, definition, pageName, schema) {
     error.box.hidden = true;
     if (definition.waiting) status.textContent = t(definition.waiting);
     try {
-      await behaviour.ready();
+      if ((await behaviour.ready()) === false) {
+        submitButton.disabled = false;
+        return update();
+      }
       const values = behaviour.toSend(fields.values());
       const answer = await send(definition.method, definition.path, values, key);
       await behaviour.sent(answer);

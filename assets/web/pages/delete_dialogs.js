@@ -107,19 +107,23 @@ export function removeSecurityGroup(group, onDone) {
   });
 }
 
-/** Remove a pool; its files stay. */
+/** Remove a pool; its files stay, unless it is encrypted or on a LUN. */
 export function removePool(pool, onDone) {
+  const { shared, encrypted } = pool;
+  const place = shared?.nfs || shared?.lun || shared?.ceph_pool || pool.path;
+  const erasure = encrypted ? "encrypted.rm" : shared?.lun ? "lun.rm" : "";
   confirmRemoval({
     row: pool,
     key: "pool.rm",
-    ...(pool.shared && { say: "shared.rm.say" }),
+    ...(shared && { say: "shared.rm.say" }),
+    ...(erasure && { say: `${erasure}.say` }),
     path: `/v1/pools/${encodeURIComponent(pool.id)}`,
     cli: "girginosvm storage pool delete",
     lists: ["pools"],
     onDone,
     lines: [
       ["storage", pool.name, "", t("fate.removed")],
-      ["info", pool.shared?.nfs || pool.shared?.ceph_pool || pool.path, t("pool.rm.files"), t("fate.stays"), true],
+      erasure ? ["storage", place, t(`${erasure}.what`), t("fate.erased")] : ["info", place, t("pool.rm.files"), t("fate.stays"), true],
     ],
     note: pool.booked_bytes ? t("pool.rm.used", { size: bytes(pool.booked_bytes) }) : "",
   });

@@ -1,6 +1,6 @@
 // Dialogs of actions whose texts and fields are found by a key in the catalogue.
 import { t } from "../../i18n.js";
-import { operationToast, showWarnings } from "../operation_toast.js";
+import { operationToast } from "../operation_toast.js";
 import { toast } from "../toast.js";
 import { actionDialog } from "./action_dialog.js";
 
@@ -17,7 +17,6 @@ export function keyedDialog(action, key, words, options = {}) {
     text: text("say"),
     button: text("do"),
     done(answer) {
-      showWarnings(answer);
       operationToast(answer.operation, text("said"));
     },
     ...options,

@@ -1,4 +1,4 @@
-// Dialogs for a VM on Ceph or NFS: choose its standby node, do without one, and run it on another node.
+// Dialogs for a VM in shared pools: choose its standby node, do without one, and run it on another node.
 import { h } from "../../components/dom.js";
 import { statusNote } from "../../components/status_note.js";
 import { protectionOf, wouldRestart } from "../../failover_state.js";
@@ -8,6 +8,7 @@ import { vmDialog } from "../vm/vm_dialog.js";
 
 await loadTexts("shared");
 
+const isOnLun = (pools) => pools.some((pool) => pool.shared.lun);
 const nodeField = (choices) => ({ choices, labelText: t("migrate.target"), "x-form": { hint: "reaching-node" } });
 
 /** Give a VM its first standby node, or another one. `pools`: those of its disks. */
@@ -16,6 +17,7 @@ export function chooseStandby(vm, pools) {
   const fits = (node) => ![vm.node, old].includes(node) && pools.every((pool) => pool.reached_by.includes(node));
   const choices = [...(old ? [] : [["", t("migrate.any")]]), ...pools[0].reached_by.filter(fits).map((node) => [node, node])];
   vmDialog(vm, "PrepareVm", old ? "standby.choose" : "standby.first", {
+    details: [isOnLun(pools) && h("p", { class: "also" }, t("lun.standby.say"))],
     formOptions: {
       only: ["target", "failover_only"],
       preset: { target: choices[0]?.[0] ?? "" },
@@ -38,6 +40,7 @@ export function promote(vm, pools) {
     danger: true,
     details: [
       pools.some((pool) => pool.shared.nfs) && h("p", { class: "also" }, t("standby.promote.lease")),
+      isOnLun(pools) && h("p", { class: "also" }, t("lun.promote.say", values)),
       wouldRestart(vm) && h("p", { class: "also note" }, t("takeover.automatic", values)),
       h("div", { class: "pad" }, statusNote("fault", t("standby.promote.off", values), t("standby.promote.twice"))),
     ],

@@ -1,4 +1,4 @@
-// A VM whose disks are on Ceph or NFS: whether it waits for them, and its standby node.
+// A VM whose disks are in shared pools: whether it waits for them, and its standby node.
 import { h } from "../../components/dom.js";
 import { statusNote } from "../../components/status_note.js";
 import { protectionOf } from "../../failover_state.js";
@@ -14,7 +14,7 @@ await loadTexts("vm");
 
 const dialogs = lazyModule("pages/ha/standby_actions.js");
 
-/** The pools on Ceph or NFS in which these disks are. */
+/** The shared pools in which these disks are. */
 export const sharedPoolsOf = (disks = []) =>
   [...rowsOf("pools").values()].filter((pool) => pool.shared && disks.some((disk) => disk.pool === pool.name));
 

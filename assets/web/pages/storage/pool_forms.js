@@ -1,4 +1,4 @@
-// The forms that create a storage pool: one on each node, on empty disks, on Ceph, or on NFS.
+// The forms that create a storage pool: one on each node, on empty disks, on Ceph, on NFS, or on a LUN.
 import { h } from "../../components/dom.js";
 import { checkbox } from "../../components/forms/fields.js";
 import { keyFileInput } from "../../components/forms/file_text.js";
@@ -7,6 +7,7 @@ import { send } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { DISK_FIELD } from "./empty_disks.js";
+import { confirmWipe, LUN_FIELD, lunFaults, previewNote } from "./lun_form.js";
 
 await loadTexts("shared");
 
@@ -15,8 +16,10 @@ const ADDRESSES = {
   empty: to("storage", "empty", "new"),
   ceph: to("storage", "ceph", "new"),
   nfs: to("storage", "nfs", "new"),
+  lun: to("storage", "lun", "new"),
 };
 const CEPH_FIELDS = ["ceph_monitors", "ceph_pool", "ceph_user", "key"];
+const LUN_FIELDS = ["lun", "wipe", "trust_abort"];
 
 function keyControl(attributes) {
   const input = h("textarea", { ...attributes, class: "input mono", rows: 2, spellcheck: "false", autocomplete: "off" });
@@ -49,6 +52,7 @@ function intro(current) {
     { class: "pool-kinds" },
     h("nav", { class: "tabs", "aria-label": t("col.kind") }, Object.entries(ADDRESSES).map(tab)),
     h("p", { class: "secondary pad" }, t(`pool.form.${current}.say`)),
+    current === "lun" && h("div", { class: "pad" }, previewNote()),
   );
 }
 
@@ -59,7 +63,10 @@ function behaviourOf(fields) {
   [...fields.element.querySelectorAll(".row")].findLast((each) => !each.closest("details")).after(row);
   // The pool exists by now, so a failure is only reported.
   const showFailure = (problem) => toast(t("pool.as-default.failed", { why: problem.message }), "fault");
-  return { sent: ({ pool }) => box.firstChild.checked && send("POST", "/v1/vm-defaults", { pool }).catch(showFailure) };
+  return {
+    ready: () => confirmWipe(fields.values()),
+    sent: ({ pool }) => box.firstChild.checked && send("POST", "/v1/vm-defaults", { pool }).catch(showFailure),
+  };
 }
 
 const poolForm = (kind, options) => ({
@@ -78,19 +85,25 @@ const poolForm = (kind, options) => ({
   overrides: { reserve_percent: { "x-unit": "%" }, ...options.overrides },
 });
 
-const sharedForm = (kind, fields) =>
+const sharedForm = (kind, fields, options = {}) =>
   poolForm(kind, {
     only: ["name", ...fields, "reserve_percent", "take_over"],
-    overrides: { key: keyField("ceph-key"), ceph_monitors: MONITORS_FIELD, take_over: { "x-form": { label: "pool-take-over", hint: "pool-take-over" } } },
+    overrides: {
+      key: keyField("ceph-key"),
+      ceph_monitors: MONITORS_FIELD,
+      lun: LUN_FIELD,
+      take_over: { "x-form": { label: "pool-take-over", hint: "pool-take-over" } },
+    },
     waiting: "shared.trying",
     done: (answer) => to("storage", answer.pool),
+    ...options,
   });
 
 /** By their keys in `createPage`. */
 export const POOL_FORMS = {
-  storage: poolForm("local", { without: [...CEPH_FIELDS, "nfs", "take_over", "disks"] }),
+  storage: poolForm("local", { without: [...CEPH_FIELDS, "nfs", ...LUN_FIELDS, "take_over", "disks", "encrypt"] }),
   empty: poolForm("empty", {
-    only: ["name", "disks", "reserve_percent"],
+    only: ["name", "disks", "encrypt", "reserve_percent"],
     overrides: { disks: DISK_FIELD },
     faults: ({ disks }) => (disks ? [] : [{ pointer: "/disks", detail: t("emptydisks.choose") }]),
     waiting: "emptydisks.examining",
@@ -98,4 +111,5 @@ export const POOL_FORMS = {
   }),
   ceph: sharedForm("ceph", CEPH_FIELDS),
   nfs: sharedForm("nfs", ["nfs"]),
+  lun: sharedForm("lun", LUN_FIELDS, { faults: lunFaults }),
 };

@@ -1,4 +1,4 @@
-// Dialogs for a pool on Ceph or NFS: check it, change its access, claim it, and retain an orphan.
+// Dialogs for a pool on Ceph, NFS or a LUN: check it, change its access, claim it, and retain an orphan.
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { operationToast } from "../../components/operation_toast.js";
@@ -12,7 +12,7 @@ const MAX_NAMED_GUESTS = 10;
 const LIST_DISPLAY_MS = 60_000;
 
 /** The texts are `key` with .title, .say, .do and .said. `options` are those of `actionDialog`. */
-function poolDialog(pool, action, key, { words = {}, ...options } = {}) {
+export function poolDialog(pool, action, key, { words = {}, ...options } = {}) {
   const text = (part) => t(`shared.${key}.${part}`, { name: pool.name, ...words });
   actionDialog({
     action,
@@ -43,11 +43,12 @@ function reportCheck({ name, nodes, not_tried: others, fence, former_ceph_users:
   toast(texts.filter(Boolean).join(" "), isFine ? "ok" : "attn", former.length ? LIST_DISPLAY_MS : undefined);
 }
 
-export const checkPool = (pool) => poolDialog(pool, "CheckPool", "check", { done: reportCheck });
+export const checkPool = (pool) => poolDialog(pool, "CheckPool", "check", { formOptions: { only: [] }, done: reportCheck });
 
 export const changePool = (pool) =>
   poolDialog(pool, "SetPool", "set", {
     formOptions: {
+      without: ["trust_abort"],
       overrides: {
         ceph_monitors: { ...MONITORS_FIELD, default: pool.shared.ceph_monitors.join(", ") },
         ceph_user: { default: pool.shared.ceph_user, "x-form": { hint: "new-ceph-user" } },
@@ -61,7 +62,7 @@ export const claimPool = (pool) =>
   poolDialog(pool, "ClaimPool", "claim", {
     name: pool.name,
     danger: true,
-    details: [h("div", { class: "pad" }, statusNote("fault", t("shared.claim.off"), t("shared.claim.unseen")))],
+    details: [h("div", { class: "pad" }, statusNote("fault", t("shared.claim.off"), t(pool.shared.lun ? "lun.claim.say" : "shared.claim.unseen")))],
   });
 
 export const retainOrphan = (pool, { path }) =>

@@ -18,6 +18,7 @@ import { overcommitPool, overcommitText } from "../node/overcommit.js";
 import { poolCapacity, withParts } from "../overview.js";
 import { diskUsagePage } from "./disk_usage.js";
 import { extendButton, isOnOwnDisks } from "./empty_disks.js";
+import { encryptedTag, encryptionFact, isLocked, keyText, lockNotes, needsUnlock, unlockButton } from "./encrypted_pool.js";
 import { makeDefaultButton } from "../vm_defaults.js";
 import { failoverText, sharedButtons, sharedFacts, sharedNotes, sharedPlace, sharedSections, sharedState } from "./shared_pool.js";
 import { storageLinks } from "./storage_links.js";
@@ -29,7 +30,7 @@ const isUnknown = (pool) =>
 function poolState(pool) {
   if (pool.shared) return sharedState(pool);
   if (pool.problem) return isUsedInPart(pool) ? "attention" : "failed";
-  return isUnknown(pool) ? "unknown" : unheardNodes(pool).length ? "attention" : "ready";
+  return isUnknown(pool) ? "unknown" : unheardNodes(pool).length || pool.nodes.some(needsUnlock) ? "attention" : "ready";
 }
 
 /** The pool with the sums of the nodes whose figures are current. */
@@ -104,6 +105,8 @@ const overcommitButton = (pool) =>
 /** A node's share of a pool. A disk has to fit on one node. */
 function nodeShare(pool, share) {
   const node = h("a", { class: "strong", href: to("nodes", share.node) }, share.node);
+  if (isLocked(share))
+    return h("li", {}, node, h("span", { class: "muted grow" }, t("encrypted.locked.here")), unlockButton(pool, share.node));
   if (share.problem_code === "pool-unavailable")
     return h("li", {}, node, h("span", { class: "muted grow" }, t("pool.away")), acceptButton(pool, share.node));
   if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, causeText(share.problem)));
@@ -114,8 +117,8 @@ function nodeShare(pool, share) {
     "li",
     {},
     node,
-    h("span", { class: "muted" }, space),
-    h("span", { class: "end" }, t("pool.part.fits", { size })),
+    h("span", { class: "muted" }, space, share.encryption && [h("br"), keyText(share)]),
+    h("span", { class: "end" }, needsUnlock(share) ? unlockButton(pool, share.node) : t("pool.part.fits", { size })),
   );
 }
 
@@ -128,10 +131,12 @@ const nodeShares = (pool) =>
 function poolDetails(pool) {
   const retained = [...rowsOf("disks").values()].filter((disk) => disk.pool === pool.name);
   const unheard = pool.shared ? "" : unheardNodes(pool).join(", ");
+  const hasOtherProblem = pool.problem && !(pool.nodes.some(isLocked) && pool.nodes.every((share) => isLocked(share) || !share.problem));
   return [
+    lockNotes(pool),
     pool.shared
       ? sharedNotes(pool)
-      : pool.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, causeText(pool.problem)))),
+      : hasOtherProblem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, causeText(pool.problem)))),
     !isUnknown(pool) && poolCapacity(present(pool), t("col.use")),
     !isUnknown(pool) && unheard !== "" && h("p", { class: "capacity-note" }, t("over.capacity.without", { names: unheard })),
     h("p", { class: "small" }, h("a", { class: "link", href: disksOf(pool) }, t("across.disks.of-pool"))),
@@ -139,6 +144,7 @@ function poolDetails(pool) {
       "dl",
       { class: "facts" },
       fact(t("col.kind"), kindOf(pool)),
+      encryptionFact(pool),
       pool.shared && sharedFacts(pool),
       fact(t("col.path"), h("span", { class: "mono" }, pool.path)),
       fact(t("field.reserve_percent"), percent(pool.reserve_percent / 100), bytes(pool.reserved_bytes)),
@@ -186,7 +192,7 @@ function poolsPage(rest) {
           cell: (pool) => stateMark(poolState(pool)),
         },
         nameColumn(),
-        column("kind", "col.kind", kindOf, { class: "p2" }),
+        column("kind", "col.kind", (pool) => [kindOf(pool), encryptedTag(pool)], { class: "p2", value: kindOf }),
         column("path", "col.path", (pool) => h("span", { class: "mono" }, placeOf(pool)), { class: "k-a", value: placeOf }),
         column("nodes", "place.nodes", (pool) => `${number(usableNodes(pool))} / ${number(pool.nodes.length)}`, {
           class: "p3 num",
@@ -215,7 +221,7 @@ function poolsPage(rest) {
         makeDefaultButton(pool),
         ...(pool.shared ? sharedButtons(pool) : []),
         ...(isOnOwnDisks(pool) ? [extendButton(pool)] : []),
-        ...(pool.kind === "lvm" ? [] : [overcommitButton(pool)]),
+        ...(["lvm", "lun"].includes(pool.kind) ? [] : [overcommitButton(pool)]),
         writeButton(
           h(
             "button",

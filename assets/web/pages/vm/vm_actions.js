@@ -3,7 +3,7 @@ import { h, icon } from "../../components/dom.js";
 import { quote } from "../../components/forms/cli_and_rest.js";
 import { confirm, impactList } from "../../components/forms/dialog.js";
 import { labelled, selectInput, textInput } from "../../components/forms/fields.js";
-import { operationToast, showWarnings } from "../../components/operation_toast.js";
+import { operationToast } from "../../components/operation_toast.js";
 import { isOnUnreachableNode } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
 import { get, send } from "../../http.js";
@@ -18,7 +18,6 @@ const migrationDialog = lazyModule("pages/vm/vm_migration.js");
 export async function sendAction(vm, verb, body, text, method = "POST") {
   const answer = await send(method, path(vm, verb), body);
   reloadSoon("vms");
-  showWarnings(answer);
   if (answer.waits_for) toast(t("said.waits", { name: vm.name, node: answer.waits_for }), "attn");
   else if (answer.operation) operationToast(answer.operation, t(text, { name: vm.name }));
   else toast(t(text, { name: vm.name }));

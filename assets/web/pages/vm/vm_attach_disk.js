@@ -15,7 +15,7 @@ function replacementNote(vm, place) {
 }
 
 export async function attachDisk(vm) {
-  const sharedPools = [...rowsOf("pools").values()].filter((pool) => ["ceph", "nfs"].includes(pool.kind));
+  const sharedPools = [...rowsOf("pools").values()].filter((pool) => ["ceph", "nfs", "lun"].includes(pool.kind));
   const [{ items }, details, ...shared] = await Promise.all([
     get(`/v1/disks?limit=1000&filter=${encodeURIComponent(`node=${vm.node}`)}`),
     get(`/v1/vms/${vm.id}`),

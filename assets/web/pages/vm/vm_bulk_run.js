@@ -2,7 +2,7 @@
 import { resultList } from "../../components/batch_results.js";
 import { h } from "../../components/dom.js";
 import { dialog } from "../../components/forms/dialog.js";
-import { operationToast, showWarnings } from "../../components/operation_toast.js";
+import { operationToast } from "../../components/operation_toast.js";
 import { toast } from "../../components/toast.js";
 import { send } from "../../http.js";
 import { errorText, t } from "../../i18n.js";
@@ -51,7 +51,6 @@ async function sendBatch({ batch, body }, vms, title, { box, show, follow }) {
   try {
     const answer = await send("POST", `/v1/batches/${batch}`, { ...body, vms: vms.map((vm) => vm.id) });
     const { operation } = answer;
-    showWarnings(answer);
     reloadSoon("operations");
     // A toast takes over if the dialog is closed before the end.
     const showToast = () => box.querySelector(UNFINISHED) && operationToast(operation, title);

@@ -2,7 +2,7 @@
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { smallButton } from "../../components/forms/fields.js";
-import { operationToast, showWarnings } from "../../components/operation_toast.js";
+import { operationToast } from "../../components/operation_toast.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { findText, t } from "../../i18n.js";
@@ -28,7 +28,6 @@ export function vmDialog(vm, action, key, { words = {}, fixed = {}, afterSending
     done(answer, values) {
       afterSending?.(values);
       reloadSoon("vms");
-      showWarnings(answer);
       operationToast(answer.operation, findText(`${key}.said`) ? text("said") : t("said.change", { name: vm.name }));
     },
     ...options,

@@ -4,6 +4,7 @@ import { h, shape } from "../../components/dom.js";
 import { operationLine } from "../../components/frame/operations_drawer.js";
 import { operationProgress } from "../../components/progress.js";
 import { stateReason, translatedElement } from "../../components/server_messages.js";
+import { serverText } from "../../components/server_text.js";
 import { isOnUnreachableNode, isStale, isWaiting, statusKind, statusText } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
@@ -151,6 +152,16 @@ function nestedFact(vm, { nested }) {
   return fact(t("field.nested"), (nested || later) && t(nested ? "option.on" : "option.off"), later);
 }
 
+/** Where the key of its pool is, and what of it is in clear text all the same. */
+function encryptionFact({ key, clear_text: clear, clear_text_said: said }) {
+  const state = t(clear.length ? "vm-encrypted.part" : "encrypted");
+  return fact(t("fact.encryption"), [
+    `${state} · ${t(`encrypted.key.${key}`)}`,
+    clear.map((text, n) => serverText(said[n], text)),
+    h("p", { class: "muted" }, t("encrypted.protects")),
+  ]);
+}
+
 const titled = (title, content) =>
   h("section", { class: "section" }, h("div", { class: "section-head" }, h("h3", {}, title)), content);
 
@@ -166,6 +177,7 @@ function hardwareFacts(vm, details) {
     fact(t("field.cpu_model"), modelText(details?.cpu_model), laterNote(vm, "processor")),
     fact(t("col.disk"), vm.disk_gb ? `${number(vm.disk_gb)} GiB` : ""),
     fact(t("field.pool"), namesOf(details?.disks, "pool")),
+    details?.encryption && encryptionFact(details.encryption),
     fact(t("tab.network"), namesOf(details?.nics, "network")),
     fact(t("col.image"), vm.image),
     fact(t("fact.firmware"), vm.firmware?.toUpperCase(), laterNote(vm, "firmware")),

@@ -17,7 +17,7 @@ await loadTexts("vm");
 
 const PRESETS = ["ssh-only", "web", "db", "locked", "open"];
 
-const poolText = (pool) => t(pool.shared ? "new-vm.pool.shared" : "new-vm.pool.local");
+const poolText = (pool) => t(pool.shared ? "new-vm.pool.shared" : pool.encrypted ? "new-vm.pool.encrypted" : "new-vm.pool.local");
 
 function sizeOfPlan(values) {
   const plan = findByName("plans", values.plan);

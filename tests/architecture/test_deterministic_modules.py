@@ -132,6 +132,13 @@ SINGLE_NODE_FILES = (
     "user_data.py",
     "takeover_files.py",
     "host_network/service.py",
+    "lun_access/access.py",
+    "lun_access/admission.py",
+    "lun_access/claim.py",
+    "lun_access/node_log.py",
+    "lun_access/pool_work.py",
+    "lun_access/turns.py",
+    "lun_access/volumes.py",
     "network_change/notes.py",
 )
 # In a package with several features, the name of a module begins with that of its feature.

@@ -118,6 +118,7 @@ MESSAGE_SOURCES = (
     "features/vm/disk_change/handlers.py",
     "features/ha/failover/failover.py",
     "features/replication/liveness/service.py",
+    "features/replication/lun_access/fence_commands.py",
     "features/backup/check/reports.py",
     "features/backup/copies/reports.py",
     "features/backup/copies/service.py",

@@ -28,6 +28,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("cli/rolling/host_run.py", "status['code']"): ["host-run-stalled"],
     ("cli/recovery.py", "refusal['code']"): [],  # those of the server
     ("features/replication/shared_disks/recorder.py", "problem.code"): [],
+    ("features/replication/lun_access/access.py", "problem.code"): [],
     ("cli/signing/catalogue.py", "problem.code"): [],
     ("cli/rolling/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
     ("features/tenants/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers

@@ -38,6 +38,7 @@ from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_host_packages import record_host_packages
 from tests.support.recorded_host_runs import record_host_runs
 from tests.support.recorded_imports import record_imports
+from tests.support.recorded_lun_access import record_lun_access
 from tests.support.recorded_mail import record_mail
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
@@ -140,6 +141,7 @@ def record_log(engine: Engine) -> None:
         record_backup_copies,
         record_recoveries,
         record_takeovers,
+        record_lun_access,
         record_cluster_restore,
     )
     for record_section in sections:

@@ -157,6 +157,7 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
         "": "The storage pool {name} was created.",
     },
     "storage pool check": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
+    "storage pool fence": "{node} was fenced in storage pool {pool}. It is admitted again by itself.",
     "storage pool claim": "The storage pool {pool} now belongs to this cluster.",
     "storage pool set": {
         "fence_resets=no": "A fence in the storage pool {pool} no longer resets the LUN. It relies on the array to "

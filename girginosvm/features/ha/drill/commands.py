@@ -40,7 +40,8 @@ class StartDrill(Command, frozen=True, kw_only=True):
     and waits for its guest agent. `switch` migrates the VM to the standby node and back. `compare` reads both copies.
     The VM keeps running. `ha status` shows the results, and `vm schedule create --action drill` repeats a drill.
 
-    On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare."""
+    On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare. A VM on a LUN
+    has only `check` and `switch`."""
 
     vm: VmRef
     depth: Annotated[Depth, field("What the drill does.")] = "check"

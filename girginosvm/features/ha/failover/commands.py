@@ -70,7 +70,9 @@ class PrepareVm(Command, frozen=True, kw_only=True):
     suitable node if the standby node is unreachable or was removed. The VM is not protected until that copy is up to
     date. The old copy is deleted only then.
 
-    A VM on Ceph or NFS needs no copy. It gets a standby node at once, and gets another one if the standby node fails.
+    A VM on Ceph, NFS or a LUN needs no copy. It gets a standby node at once, and gets another one if the standby node
+    fails. A failover takes a LUN from the whole node. So after a false alarm, the node's other VMs on that LUN pause
+    until the node reaches the cluster again.
 
     The command is refused if no node fits now. `vm set VM --protect` waits for a node instead."""
 
@@ -198,7 +200,8 @@ def start_new_copy(tx: Tx, row: Vm, second: str, *, secret: str, event: str) -> 
 )
 class UnprepareVm(Command, frozen=True, kw_only=True):
     """The disks become ordinary ones in their storage pool again, and the copy on the other node is deleted. A running
-    VM keeps running meanwhile, and pauses for a moment at the end. A VM on Ceph or NFS only loses its standby node."""
+    VM keeps running meanwhile, and pauses for a moment at the end. A VM in a shared pool only loses its standby
+    node."""
 
     vm: VmRef
 

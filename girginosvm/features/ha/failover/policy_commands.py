@@ -49,8 +49,8 @@ class ArmedPolicy(Policy, frozen=True, kw_only=True):
 )
 class ArmHa(Command, frozen=True, kw_only=True):
     """When a host fails, its protected VMs (`ha protect`) start on their standby node, whether their disks are
-    replicated or on Ceph or NFS. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes,
-    of which one can be a witness.
+    replicated or in shared pools. Protection begins within seconds; `ha status` shows it. The cluster needs three
+    nodes, of which one can be a witness.
 
     The VMs start within seconds of the failure, on NFS only after the server's lease time, and their guests then have
     to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host that

@@ -31,7 +31,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     ``former_node``: where the VM was before a failover. With ``failback`` it returns there by itself.
     ``proofs`` are the results of its drills, and ``drills`` has the age of each in one line.
 
-    ``shared_pools``: the names of its pools on Ceph or NFS. It then has no copies, and any node can be ``standby``.
+    ``shared_pools``: the names of its shared pools. It then has no copies, and any node can be ``standby``.
     ``protect``: the VM is to be protected. Without ``prepared``, it has got no standby node for that yet.
     """
 

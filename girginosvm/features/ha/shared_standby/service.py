@@ -8,7 +8,7 @@ from types import MappingProxyType
 import msgspec
 
 from girginosvm.core.errors import Conflict, SafetyCheckFailed, Unavailable
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
@@ -77,7 +77,17 @@ def prepare(tx: Tx, row: Vm, standby: str, *, secret: str, is_named: bool) -> Op
     without_copies.insert_set(tx, row, secret=secret)
     shared_disks.remember_choice(tx, row.id, standby if is_named else "")
     shared_disks.set_standby(tx, row, standby)
-    return finished_operation(tx, row, "vm.prepare")
+    warnings = tuple(_false_alarm(pool.name) for pool in pools_of(tx, row.id) if pool.kind.fence == "reservation")
+    started = finished_operation(tx, row, "vm.prepare")
+    return msgspec.structs.replace(started, warnings=tuple(each.text for each in warnings), warnings_said=warnings)
+
+
+def _false_alarm(pool: str) -> Message:
+    return phrase(
+        "a failover takes storage pool {name} from the whole node; after a false alarm, the other VMs of that node "
+        "in this pool pause until it reaches the cluster again",
+        name=pool,
+    )
 
 
 def unprepare(tx: Tx, row: Vm) -> OperationStarted:

@@ -6,7 +6,7 @@ step. `BRANCH=n` repeats the branch of step n.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from tests.simulation.branches import Branches
 from tests.simulation.failover.faults import FAULTS
@@ -16,8 +16,8 @@ from tests.simulation.failover.simulated_cluster import SimulatedCluster
 class Interruption:
     """``fault`` comes after the step with the number ``step``, which is 0 in a run without a fault."""
 
-    def __init__(self, fault: str = "", step: int = 0) -> None:
-        self.fault, self.step = fault, step
+    def __init__(self, fault: str = "", step: int = 0, faults: Mapping[str, Callable] = FAULTS) -> None:
+        self.fault, self.step, self._faults = fault, step, faults
         self.has_happened = False
         self._branches: Branches[int] | None = None
 
@@ -29,7 +29,7 @@ class Interruption:
         if len(cluster.steps) == self.step:
             print(f"{self.fault} after step {self.step}: {cluster.steps[-1]}", flush=True)
             self.has_happened = True
-            FAULTS[self.fault](cluster)
+            self._faults[self.fault](cluster)
 
     def check(self, simulate: Callable[[Interruption], object]) -> None:
         """Run the simulation, and fail if it ends before the step."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -185,31 +186,9 @@ async def test_abilities_show_the_bit_tas_and_a_key_of_multipathd(hosts):
     assert (found.reports_aborts, found.is_registered_by_multipath) == (False, True)
 
 
-async def test_agent_without_raw_io_fences_through_the_service(hosts):
-    code = f"""
-import asyncio, os, socket, subprocess, sys
-from pathlib import Path
-os.makedirs('/run/second')
-listener = socket.socket(socket.AF_UNIX)
-listener.bind('/run/second/luns.sock')
-listener.listen()
-os.dup2(listener.fileno(), 9)
-rights = ['setpriv', '--bounding-set']
-serve = ['sh', '-c', 'exec "$@" 3<&9', '-', *rights, '-all,+sys_admin,+sys_rawio', sys.executable, '-m', 'girginosvm']
-service = subprocess.Popen([*serve, '__luns'], pass_fds=[9])
-agent = '''
-import asyncio, pathlib, sys
-from girginosvm.hypervisor.lun.driver import HostLuns
-async def main(luns):
-    await luns.register({hosts.wwid!r}, {A!r})
-    assert await luns.preempt({hosts.wwid!r}, {A!r}, {B!r})
-    await luns.reset({hosts.wwid!r})
-    await luns.wait_for_commands({hosts.wwid!r})
-asyncio.run(main(HostLuns(pathlib.Path(sys.argv[1]))))
-'''
-for directory in ('/run/without-service', '/run/second'):
-    print(subprocess.run([*rights, '-sys_rawio', sys.executable, '-c', agent, directory]).returncode)
-service.kill()
-"""
-    assert in_host(hosts.host, code, timeout=120).split() == ["1", "0"]
+async def test_units_of_the_package_allow_each_step_and_only_the_service_can_fence(hosts):
+    await hosts.b.remove_group(hosts.wwid)
+    script = Path(__file__).with_name("luns_under_systemd.sh")
+    done = hosts.host.run("bash", script, CHECKOUT, sys.executable, hosts.wwid, A, B, check=False, timeout=240)
+    assert done.stdout.splitlines()[-2:] == ["without the service: pool-unavailable", "done"], done.stdout + done.stderr
     assert hosts.lab.array.keys() == {A}

@@ -99,7 +99,7 @@ async def stamp_and_erase(wwid: str, device: str, size_bytes: int, lock: int) ->
     require_success(wwid, "dd", await _write(device, 0, bytes(_STAMP_AT) + _STAMP + wwid.encode(), lock))
     ranges = [(_BLOCK_BYTES, VOLUMES_AT - _BLOCK_BYTES), *(each for each in _ranges(size_bytes) if each[0])]
     # All at once, since an array takes about as long for each request.
-    writes = (f"aio_write -q -P 0 {at} {length}" for at, length in ranges)
+    writes = (f"aio_write -q -z {at} {length}" for at, length in ranges)
     require_success(wwid, "qemu-io", await _qemu_io(device, *writes, "aio_flush", "flush", lock=lock))
 
 

@@ -35,7 +35,6 @@ from girginosvm.hypervisor.lun.reservations import Reservations
 from girginosvm.hypervisor.storage import lvm, lvm_pool
 
 _MAX_PARALLEL: Final = 4
-_SURVEY_WAIT_S: Final = 10.0
 _VOLUME_NAME: Final = re.compile(r"[A-Za-z0-9_+][A-Za-z0-9_.+-]*")
 
 
@@ -80,7 +79,7 @@ class HostLuns:
         async with slots:
             found = await survey.describe(lun)
             try:
-                return await self._lun(lun.wwid).work.read("contents", survey.examine(lun, found), _SURVEY_WAIT_S)
+                return await self._lun(lun.wwid).work.read("contents", survey.examine(lun, found))
             except HostError as error:
                 return replace(found, contents_detail=error.detail)
 

@@ -79,7 +79,8 @@ class Reservations:
 
     async def clear(self, own_key: str, lock: int) -> None:
         """Remove the reservation and all keys, unless there are none."""
-        if not await self._change("CLEAR", own_key, lock=lock) and (await self.read()).keys:
+        # Linux's target answers "not ready" to this command while there is no reservation.
+        if (await self.read()).keys and not await self._change("CLEAR", own_key, lock=lock):
             raise programs.refusal(self._wwid)
 
     async def reset(self) -> None:

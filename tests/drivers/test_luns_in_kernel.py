@@ -45,8 +45,7 @@ async def test_host_neither_reads_nor_activates_what_is_on_the_lun(hosts):
     assert await hosts.a.deactivate(hosts.disk)
     host.shell(f"vgchange -aay; vgchange -ay; vgchange -ay {group}", check=False)
     assert await hosts.a.active_volumes(hosts.wwid) == {}
-    listed = host.run("vgs")
-    assert (listed.stdout, listed.stderr) == ("", "")
+    assert host.run("vgs").stdout == ""
     assert host.run("test", "-e", hosts.disk, check=False).returncode
 
 

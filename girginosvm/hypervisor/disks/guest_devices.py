@@ -121,13 +121,13 @@ def _devices_that_lvm_reads() -> list[str]:
     return sorted({*(device.name for device in devices if is_guest_device(device)), *_lun_names()})
 
 
-def _lun_names(sysfs: Path = SYSFS) -> Iterator[str]:
+def _lun_names() -> Iterator[str]:
     """Yield patterns for all names below /dev of each gate, and of each multipath device that the host's LVM must not
     read. LVM reads a device if the host's filter accepts any of its names."""
-    mapped = {device: read_text(device / "dm/name") for device in sysfs.glob("block/dm-*")}
+    mapped = {device: read_text(device / "dm/name") for device in SYSFS.glob("block/dm-*")}
     gates = {name for name in mapped.values() if name.startswith(GATE_PREFIX)}
     for device, name in mapped.items():
-        uuid = "" if name in gates else read_text(device / "dm/uuid")
+        uuid = "" if name in gates or _MAPPED_VOLUME.fullmatch(name) else read_text(device / "dm/uuid")
         wwid = uuid.removeprefix("mpath-")
         if name in gates or (wwid != uuid and (GATE_PREFIX + wwid in gates or _is_unused_and_cut_off(device))):
             yield device.name

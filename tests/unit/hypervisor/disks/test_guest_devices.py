@@ -111,3 +111,28 @@ async def test_lvm_ignores_devices_of_guests_and_keeps_its_filter_unless_it_has_
     (sysfs / "devices").mkdir()
     (sysfs / "devices/system.devices").touch()
     assert await guest_devices.lvm_options() == ()
+
+
+async def test_lvm_ignores_the_luns_of_pools_and_never_one_that_the_host_uses(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def lvmconfig(*_: str) -> ProcessResult:
+        return ProcessResult(5, "", "", 1)
+
+    devices = {
+        "dm-0": {"dm/name": "san", "dm/uuid": "mpath-3600a", "slaves/sdb/device/state": "running"},
+        "dm-1": {"dm/name": "gvm.gate.3600a"},
+        "dm-2": {"dm/name": "cut-off", "dm/uuid": "mpath-3600b", "slaves/sdc/device/state": "blocked"},
+        "dm-3": {"dm/name": "system", "dm/uuid": "mpath-3600c", "holders/dm-9": ""},
+        "dm-4": {"dm/name": "spare", "dm/uuid": "mpath-3600d", "slaves/sdd/device/state": "running"},
+    }
+    for device, files in devices.items():
+        for name, text in files.items():
+            (file := tmp_path / "block" / device / name).parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+    for name, value in {"SYSFS": tmp_path, "_LVM_SETTINGS": tmp_path, "run": lvmconfig, "_own_filters": {}}.items():
+        monkeypatch.setattr(guest_devices, name, value)
+    pattern = (await guest_devices.lvm_options())[1].split("#")[1]
+    hidden = ["dm-0", "dm-1", "dm-2", "mapper/san", "mapper/gvm.gate.3600a", "disk/by-id/wwn-0x600a"]
+    shown = ["dm-3", "dm-4", "dm-10", "mapper/system", "mapper/san2", "disk/by-id/wwn-0x600c", "sda"]
+    assert [name for name in hidden + shown if re.search(pattern, f"/dev/{name}")] == hidden

@@ -31,7 +31,7 @@ def use_for_a_vm(node: Node, panel: TwoLooks) -> None:
     expect(page.locator(".toast", has_text="clear text")).to_have_count(1)
     panel.go(f"machines/{vm['vm']}")
     panel.look("vm-partly", "Partly encrypted", "Kısmen şifreli")
-    expect(page.locator("dd", has_text="Partly encrypted")).to_contain_text("default")
+    expect(page.locator("dt:text-is('In clear text') + dd")).to_contain_text("storage pool default")
     expect(panel.turkish.locator("dd [lang=en]")).to_have_count(0)
     panel.go("storage")
     wait_for_end(node, node.call("DELETE", f"/v1/vms/{vm['vm']}", {"force": True, "purge": True}))

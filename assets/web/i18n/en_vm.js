@@ -122,6 +122,7 @@ export default {
   "new-vm.pool.shared": "shared by the nodes",
   "new-vm.pool.local": "on the node's own disks",
   "new-vm.pool.encrypted": "encrypted, on the node's own disks",
+  "vm-encrypted.clear": "In clear text",
   "vm-encrypted.part": "Partly encrypted",
   "incoming.locked.say": "No connection reaches the VM, not even SSH.",
   "incoming.open.say": "The firewall is off.",

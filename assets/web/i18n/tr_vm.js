@@ -122,6 +122,7 @@ export default {
   "new-vm.pool.shared": "düğümler arasında paylaşımlı",
   "new-vm.pool.local": "düğümün kendi disklerinde",
   "new-vm.pool.encrypted": "şifreli, düğümün kendi disklerinde",
+  "vm-encrypted.clear": "Şifresiz",
   "vm-encrypted.part": "Kısmen şifreli",
   "incoming.locked.say": "Sanal makineye SSH dahil hiçbir bağlantı ulaşmaz.",
   "incoming.open.say": "Güvenlik duvarı devre dışı.",

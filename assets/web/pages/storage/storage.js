@@ -192,8 +192,8 @@ function poolsPage(rest) {
           cell: (pool) => stateMark(poolState(pool)),
         },
         nameColumn(),
-        column("kind", "col.kind", (pool) => [kindOf(pool), encryptedTag(pool)], { class: "p2", value: kindOf }),
-        column("path", "col.path", (pool) => h("span", { class: "mono" }, placeOf(pool)), { class: "k-a", value: placeOf }),
+        column("kind", "col.kind", kindOf, { class: "p2" }),
+        column("path", "col.path", (pool) => [h("span", { class: "mono" }, placeOf(pool)), encryptedTag(pool)], { class: "k-a", value: placeOf }),
         column("nodes", "place.nodes", (pool) => `${number(usableNodes(pool))} / ${number(pool.nodes.length)}`, {
           class: "p3 num",
           value: usableNodes,

@@ -153,13 +153,12 @@ function nestedFact(vm, { nested }) {
 }
 
 /** Where the key of its pool is, and what of it is in clear text all the same. */
-function encryptionFact({ key, clear_text: clear, clear_text_said: said }) {
+function encryptionFacts({ key, clear_text: clear, clear_text_said: said }) {
   const state = t(clear.length ? "vm-encrypted.part" : "encrypted");
-  return fact(t("fact.encryption"), [
-    `${state} · ${t(`encrypted.key.${key}`)}`,
-    clear.map((text, n) => serverText(said[n], text)),
-    h("p", { class: "muted" }, t("encrypted.protects")),
-  ]);
+  return [
+    ...fact(t("fact.encryption"), [`${state} · ${t(`encrypted.key.${key}`)}`, h("p", { class: "muted" }, t("encrypted.protects"))]),
+    ...fact(t("vm-encrypted.clear"), clear.length > 0 && clear.map((text, n) => serverText(said[n], text))),
+  ];
 }
 
 const titled = (title, content) =>
@@ -177,7 +176,7 @@ function hardwareFacts(vm, details) {
     fact(t("field.cpu_model"), modelText(details?.cpu_model), laterNote(vm, "processor")),
     fact(t("col.disk"), vm.disk_gb ? `${number(vm.disk_gb)} GiB` : ""),
     fact(t("field.pool"), namesOf(details?.disks, "pool")),
-    details?.encryption && encryptionFact(details.encryption),
+    details?.encryption && encryptionFacts(details.encryption),
     fact(t("tab.network"), namesOf(details?.nics, "network")),
     fact(t("col.image"), vm.image),
     fact(t("fact.firmware"), vm.firmware?.toUpperCase(), laterNote(vm, "firmware")),

@@ -151,6 +151,8 @@ const LISTS_BY_TABLE = {
   pool_found: ["pools"],
   shared_pool: ["pools", "protections"],
   shared_pool_node: ["pools", "protections", "vms"],
+  lun_node: ["pools"],
+  pool_encryption: ["pools"],
   pool_orphan: ["pools"],
   pool_unknown_client: ["pools"],
   disk_client: ["protections"],

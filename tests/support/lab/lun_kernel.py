@@ -54,7 +54,10 @@ class UserModeHost(KernelHost):
             f"vec{number}:transport=tap,gro=1,ifname={tap},mac=02:00:00:03:{number:02x}:{self.number:02x}"
             for number, tap in enumerate(self.switch.connect_kernel(self.name))
         )
+        # Each system call there is a switch between two processes here, which is far faster on one core.
+        cores = sorted(os.sched_getaffinity(0))
         self._spawn(
+            *("taskset", "--cpu-list", str(cores[self.number % len(cores)])),
             *("sh", "-c", 'exec "$@" >"$0"', str(self.state / "console.log"), str(kernel / "linux")),
             *(f"mem={self._memory_mib}M", f"initrd={kernel}/initramfs", f"uml_dir={self.state}", "quiet"),
             *("con=null", "con0=null,fd:1", *cards, *self._disk_arguments()),

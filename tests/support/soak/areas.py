@@ -10,7 +10,7 @@ AREAS = {
     "three_processes removed_node replaced_node crash disk_full operation processor pending_request node",
     "access": "auth identity directory_recipes sign_in session center acme customer quota portal audit console sandbox "
     "project passkey team apparmor",
-    "storage": "storage disk pool volume nfs ceph lvm image qemu_img qemu_user growth overlay",
+    "storage": "storage disk pool volume nfs ceph lun lvm image qemu_img qemu_user growth overlay",
     "network": "net dhcp bridge firewall packet connection conntrack isolation port_forward ports route traffic tap "
     "interface ipam address spoof",
     "replication": "replica drbd lease uefi tpm firmware ovmf liveness kernel_host detached_copies "

@@ -92,7 +92,7 @@ LEFT_OUT = {
     "it only adds an image; see test_distributions.py": {"RecordDistributionImage"},
     "it changes no VM; see test_shared_pool_trials.py and test_shared_pool_owners.py": {"shared_pool"},
     "it changes no VM; see test_lun_pool_trials.py": {"lun_pool"},
-    "it changes no VM; see test_pools_on_disks.py and test_pool_disk_crashes.py": {"pool_disks"},
+    "it changes no VM; see test_pools_on_disks.py and test_pool_disk_crashes.py": {"pool_disks", "pool_encryption"},
     "the incident replace_disk sends it": {"AcceptPool"},
     "it is ReportAdoptedVm for lower feature levels": {"ReportDiskSizes"},
     "it is AddNetwork for several networks": {"ImportNetworks"},

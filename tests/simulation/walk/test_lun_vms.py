@@ -291,7 +291,7 @@ def test_host_brings_its_lun_and_its_running_vm_into_a_cluster():
         await run.do("wait", seconds=30)
         await ask(run, "ClaimPool", "lun")
         await run.settle()
-        await step(run, "MigrateVm", vm="db", target="h1")
+        await step(run, "MigrateVm", vm="db", target="h2")
         assert (run.find_vm("db").state, failed(run)) == ("running", [])
 
     run_sequence(sequence)

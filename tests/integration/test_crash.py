@@ -38,6 +38,7 @@ from tests.integration.test_host_network import HOST_NETWORK_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
 from tests.integration.test_live_restores import LIVE_RESTORE_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
+from tests.integration.test_lun_pools import LUN_POOL_FAILPOINTS
 from tests.integration.test_lun_volume_crashes import LUN_VOLUME_FAILPOINTS
 from tests.integration.test_migration import MIGRATION_FAILPOINTS, STOPPED_FAILPOINTS
 from tests.integration.test_network_encryption import ENCRYPTION_FAILPOINTS
@@ -155,6 +156,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *TRIAL_FAILPOINTS,
         *EXEC_FAILPOINTS,
         *SHARED_POOL_FAILPOINTS,
+        *LUN_POOL_FAILPOINTS,
         *LUN_VOLUME_FAILPOINTS,
         *POOL_DISK_FAILPOINTS,
     )

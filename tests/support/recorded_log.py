@@ -39,6 +39,7 @@ from tests.support.recorded_host_packages import record_host_packages
 from tests.support.recorded_host_runs import record_host_runs
 from tests.support.recorded_imports import record_imports
 from tests.support.recorded_lun_access import record_lun_access
+from tests.support.recorded_lun_pools import record_lun_pools
 from tests.support.recorded_mail import record_mail
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
@@ -135,6 +136,7 @@ def record_log(engine: Engine) -> None:
         record_vm_defaults,
         record_pauses,
         record_shared_pools,
+        record_lun_pools,
         record_pool_disks,
         record_expiry,
         record_expired_backups,

@@ -87,8 +87,8 @@ def test_each_refusal_names_its_cause_and_changes_nothing_even_with_wipe():
             ({"lacks": ["reservations"]}, "pool-unsuitable", "on h1, h2: "),
             ({"lacks": ["type"]}, "pool-unsuitable", "no reservations of type 7"),
             ({"lacks": ["aptpl"]}, "pool-unsuitable", "lacks APTPL"),
-            ({"lacks": ["abort"]}, "pool-unsuitable", "PREEMPT AND ABORT"),
-            ({"lacks": ["reset"]}, "pool-unsuitable", "reset"),
+            ({"lacks": ["abort"]}, "pool-unsuitable", "on h1: abort"),
+            ({"lacks": ["reset"]}, "pool-unsuitable", "on h1: reset"),
             ({"ignores_reservation": True}, "pool-fence-failed", "h2 could still write after h1 had fenced it"),
         ):
             link(run).change(**change)
@@ -144,7 +144,9 @@ def test_single_node_finds_a_missing_command_and_proves_nothing():
     run_sequence(sequence, node_count=1)
 
 
-@pytest.mark.parametrize("method", ["register", "try_paths", "preempt", "open_gate", "create_group", "write_note", "clear"])
+@pytest.mark.parametrize(
+    "method", ["register", "try_paths", "preempt", "open_gate", "create_group", "write_note", "clear"]
+)
 @pytest.mark.parametrize("ending", ["error", "power"])
 def test_creation_that_ends_in_the_middle_is_undone(method, ending, monkeypatch):
     async def sequence(run):
@@ -161,7 +163,7 @@ def test_creation_that_ends_in_the_middle_is_undone(method, ending, monkeypatch)
 
         monkeypatch.setattr(luns, method, end_afterwards)
         creation = asyncio.create_task(create(run))
-        await is_reached.wait()
+        await asyncio.wait_for(is_reached.wait(), 60)
         if ending == "power":
             await run.do("cut_power", node="h1", seconds=0)
             creation.cancel()
@@ -260,7 +262,7 @@ def test_node_that_comes_later_with_the_initiator_name_of_another_is_not_admitte
         await create(run)
         keys = (await state_of_lun(run))["keys"]
         set_iscsi(run, "h3", initiator=link(run).initiator)
-        await run.settle()
+        run.cluster.node("h3").start()
         await run.do("wait", seconds=20)
         pool = shown(run, "lun")
         assert "h3: the nodes h1, h3 have the same initiator name" in pool.problem

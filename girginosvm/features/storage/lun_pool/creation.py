@@ -65,11 +65,13 @@ async def add_lun_pool(context: NodeContext, request: AddPool) -> Command:
 
 
 async def _await_release(context: NodeContext, wwid: str, name: str) -> None:
-    """A script may create a pool right after it has deleted the last one on this LUN."""
+    """A script may create a pool right after it has deleted the last one on this LUN, or after a crash."""
 
     def is_being_released(reader: Reader) -> bool:
-        work = find_work(reader, wwid)
-        return work is not None and work.state != "trial" and not commands.awaited_nodes(reader, work)
+        if (work := find_work(reader, wwid)) is None:
+            return False
+        is_abandoned = work.node == context.node and work.id not in own_trials(context)
+        return is_abandoned if work.state == "trial" else not commands.awaited_nodes(reader, work)
 
     for _ in range(round(_RELEASE_WAIT_S / _POLL_S)):
         if not await context.read(is_being_released):

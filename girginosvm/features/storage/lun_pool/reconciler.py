@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from girginosvm.features.cluster.chore.working_node import absent_nodes, working_node
+from girginosvm.features.cluster.chore.working_node import working_node
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -15,6 +15,7 @@ from girginosvm.features.storage.shared_pool.records import SharedPool
 from girginosvm.state.reader import Reader
 
 _WORK_CHECK_S: Final = 5.0
+_LONGEST_TRIAL_MS: Final = 600_000
 _WATCH: Final = "paths "
 
 
@@ -58,14 +59,17 @@ class LunPoolReconciler:
             return [], [], False
         sql = "SELECT 1 FROM node WHERE id = ? AND id NOT IN (SELECT id FROM member WHERE witness)"
         watched = [pool for pool in pools if pool.is_claimed] if reader.one(sql, (node,)) else []
-        due = [work for work in rows if _worker(reader, work) == node and not awaited_nodes(reader, work)]
+        now_ms = self._context.log_clock.now_ms(reader.log_time_ms)
+        due = [work for work in rows if _worker(reader, work, now_ms) == node and not awaited_nodes(reader, work)]
         return watched, due, bool(rows)
 
 
-def _worker(reader: Reader, work: LunWork) -> str:
-    """Only the node that has begun a trial knows whether that still runs. A witness can begin one, too."""
-    is_known = reader.one("SELECT 1 FROM node WHERE id = ?1 UNION SELECT 1 FROM member WHERE id = ?1", (work.node,))
-    return work.node if is_known and work.node not in absent_nodes(reader) else working_node(reader)
+def _worker(reader: Reader, work: LunWork, now_ms: int) -> str:
+    """Only the node that has begun a trial knows whether that still runs. A witness ends none, so its trial expires."""
+    is_witness = reader.one("SELECT 1 FROM member WHERE id = ? AND witness", (work.node,))
+    if work.state == "trial" and is_witness and now_ms < work.since_ms + _LONGEST_TRIAL_MS:
+        return ""
+    return working_node(reader, work.node)
 
 
 async def _watch(context: NodeContext, pool: SharedPool) -> None:

@@ -59,7 +59,7 @@ def require_one_size(wwid: str, sizes: Mapping[str, int]) -> None:
     if len(set(sizes.values())) > 1:
         detail = phrase(
             "the nodes see LUN {wwid} with different sizes ({sizes}); rescan its paths, and run: multipathd resize map "
-            "{wwid}",
+            "NAME",
             wwid=wwid,
             sizes=", ".join(f"{node}: {format_size(size)}" for node, size in sizes.items()),
         )

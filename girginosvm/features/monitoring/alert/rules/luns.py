@@ -90,7 +90,8 @@ def _degraded(pool: SharedPool, current: list[LunNode], rows: list[LunNode]) -> 
             "the pool cannot grow, because these nodes still see a smaller LUN: {nodes}",
             nodes=first_names(f"{row.name} ({format_size(row.size_bytes)})" for row in smaller),
         )
-        yield LunFinding("degraded", text, phrase("on these hosts, rescan the paths, and run: multipathd resize map"))
+        advice = phrase("on these hosts, rescan the paths, and run: multipathd resize map NAME")
+        yield LunFinding("degraded", text, advice)
     count, paths = max((row.registrations for row in current), default=0), sum(row.paths for row in rows)
     if count >= paths + _MANY_STALE_REGISTRATIONS:
         text = phrase(

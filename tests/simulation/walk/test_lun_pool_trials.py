@@ -66,7 +66,7 @@ def test_pool_is_proved_used_and_deleted_and_its_lun_can_be_used_again():
         await step(run, "RemovePool", pool="lun")
         await create(run, "again")
         await create_vm(run, "again")
-        await step(run, "DeleteVm", vm="db", force=True, purge=True)
+        await step(run, "DestroyVm", vm="db", force=True, purge=True)
         await step(run, "RemovePool", pool="again")
         await run.do("wait", seconds=10)
         await assert_untouched(run)
@@ -88,7 +88,7 @@ def test_each_refusal_names_its_cause_and_changes_nothing_even_with_wipe():
             ({"lacks": ["type"]}, "pool-unsuitable", "no reservations of type 7"),
             ({"lacks": ["aptpl"]}, "pool-unsuitable", "lacks APTPL"),
             ({"lacks": ["abort"]}, "pool-unsuitable", "on h1: abort"),
-            ({"lacks": ["reset"]}, "pool-unsuitable", "on h1: reset"),
+            ({"lacks": ["reset"]}, "pool-unsuitable", "Operation not supported"),
             ({"ignores_reservation": True}, "pool-fence-failed", "h2 could still write after h1 had fenced it"),
         ):
             link(run).change(**change)

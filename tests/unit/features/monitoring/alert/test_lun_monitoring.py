@@ -40,7 +40,7 @@ def alerts(watch):
 
 def doctor(engine):
     checks = check_shared_pools(Situation(engine.reader, SECOND, engine.now_ms))
-    return [(check.state, check.detail.removeprefix("pool san: ")) for check in checks if check.code == "pool.lun"]
+    return [(check.state, check.says.removeprefix("pool san: ")) for check in checks if check.code == "pool.lun"]
 
 
 @pytest.mark.parametrize(

@@ -2967,7 +2967,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/ha/arm',
         'kind': 'command',
         'summary': 'Switch automatic failover on',
-        'doc': "When a host fails, its protected VMs (`ha protect`) start on their standby node, whether their disks are replicated or on Ceph or NFS. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness. The VMs start within seconds of the failure, on NFS only after the server's lease time, and their guests then have to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host that is cut off for a second has its VMs restarted. For a day after each such gap, the cluster waits longer before a failover; this command returns to the configured time.",
+        'doc': "When a host fails, its protected VMs (`ha protect`) start on their standby node, whether their disks are replicated or in shared pools. Protection begins within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness. The VMs start within seconds of the failure, on NFS only after the server's lease time, and their guests then have to boot; the manual has the measured times under Performance. A gap in the network looks like a failure: a host that is cut off for a second has its VMs restarted. For a day after each such gap, the cluster waits longer before a failover; this command returns to the configured time.",
         'positionals': [],
         'examples': [
             'girginosvm ha arm',
@@ -3104,7 +3104,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/replicas',
         'kind': 'command',
         'summary': 'Replicate the disks of a VM to a second node',
-        'doc': "Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the second node: automatically after `ha arm`, otherwise with `vm recover --from-replica`. A running VM keeps running meanwhile, and pauses for a moment at the end. For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any suitable node if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old copy is deleted only then. A VM on Ceph or NFS needs no copy. It gets a standby node at once, and gets another one if the standby node fails. The command is refused if no node fits now. `vm set VM --protect` waits for a node instead.",
+        'doc': "Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the second node: automatically after `ha arm`, otherwise with `vm recover --from-replica`. A running VM keeps running meanwhile, and pauses for a moment at the end. For a VM that is replicated already, the command makes a new second copy: on the node that --node names, or on any suitable node if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old copy is deleted only then. A VM on Ceph, NFS or a LUN needs no copy. It gets a standby node at once, and gets another one if the standby node fails. A failover takes a LUN from the whole node. So after a false alarm, the node's other VMs on that LUN pause until the node reaches the cluster again. The command is refused if no node fits now. `vm set VM --protect` waits for a node instead.",
         'positionals': ['vm'],
         'examples': [
             'girginosvm ha protect web01',
@@ -3278,7 +3278,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/drills',
         'kind': 'command',
         'summary': 'Run a failover drill of a VM now, and record its result',
-        'doc': "`check` tests the conditions of a failover. `boot` starts a snapshot of the standby node's copy without network, and waits for its guest agent. `switch` migrates the VM to the standby node and back. `compare` reads both copies. The VM keeps running. `ha status` shows the results, and `vm schedule create --action drill` repeats a drill. On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare.",
+        'doc': "`check` tests the conditions of a failover. `boot` starts a snapshot of the standby node's copy without network, and waits for its guest agent. `switch` migrates the VM to the standby node and back. `compare` reads both copies. The VM keeps running. `ha status` shows the results, and `vm schedule create --action drill` repeats a drill. On Ceph and NFS, `boot` starts an instant copy of the disks, and there is nothing to compare. A VM on a LUN has only `check` and `switch`.",
         'positionals': ['vm'],
         'examples': [
             'girginosvm ha drill --run web01 --depth boot',
@@ -3309,7 +3309,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/replicas',
         'kind': 'command',
         'summary': 'End the protection of a VM, and delete its second copy',
-        'doc': 'The disks become ordinary ones in their storage pool again, and the copy on the other node is deleted. A running VM keeps running meanwhile, and pauses for a moment at the end. A VM on Ceph or NFS only loses its standby node.',
+        'doc': 'The disks become ordinary ones in their storage pool again, and the copy on the other node is deleted. A running VM keeps running meanwhile, and pauses for a moment at the end. A VM in a shared pool only loses its standby node.',
         'positionals': ['vm'],
         'examples': [],
         'fields': [
@@ -6153,6 +6153,25 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
     },
     {
+        'name': 'storage pool fence',
+        'method': 'POST',
+        'path': '/v1/pools/{pool}/fence/{node}',
+        'kind': 'command',
+        'summary': 'Take a storage pool on a LUN from a node, until that node is admitted again',
+        'doc': 'ALL VMS OF THE NODE WITH A DISK IN THE POOL PAUSE, and its copies and backups there fail. The node is admitted again by itself as soon as it reaches the cluster; its VMs then continue, and no write is lost. Use the command when new, growing or deleted disks wait for a node that is away. On a drained node it also removes the registrations that earlier logins have left at the array.',
+        'positionals': ['pool', 'node'],
+        'examples': [
+            'girginosvm storage pool fence san node2',
+        ],
+        'fields': [
+            {'name': 'pool', 'help': 'Storage pool, by name or ID.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'required': True},
+            {'name': 'node', 'help': 'Node, by name or ID.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
+        ],
+        'idempotent': True,
+        'destructive': True,
+        'preview_path': '/v1/pools/{pool}',
+    },
+    {
         'name': 'storage pool list',
         'method': 'GET',
         'path': '/v1/pools',
@@ -6210,7 +6229,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/pools/{pool}',
         'kind': 'command',
         'summary': 'Remove a storage pool; its directory or volume group stays, unless it is encrypted',
-        'doc': 'The pool must not have any disks left, neither of VMs nor retained ones. An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again.',
+        'doc': 'The pool must not have any disks left, neither of VMs nor retained ones. An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again. The LUN of a claimed pool counts as empty when all nodes have left it, unless it has orphans.',
         'positionals': ['pool'],
         'examples': [],
         'fields': [

@@ -32,6 +32,7 @@ DRIVER_FILES = (
     "hypervisor/trial/",
     "hypervisor/warm_standby/",
     "hypervisor/lease/",
+    "hypervisor/lun/",
     "hypervisor/migration/conversion.py",
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",

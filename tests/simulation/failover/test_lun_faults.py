@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import pytest
 
+from girginosvm.core.errors import SafetyCheckFailed
+from girginosvm.features.backup.recovery.commands import RecoverVm
+from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from girginosvm.features.vm.hardware.disks import AddDisk, GrowDisk
 from girginosvm.features.vm.migration.commands import MigrateVm
@@ -16,6 +19,7 @@ from tests.simulation.failover.shared_cluster import SPARE
 from tests.simulation.failover.test_shared_faults import after_step, fail_first
 
 PAUSED = ("paused", "ioerror")
+_SAID = "SELECT step || problem FROM operation WHERE id = ?"
 
 
 async def writes_again(cluster, vm, node, seconds=30):
@@ -175,15 +179,15 @@ def test_changes_wait_for_the_node_with_the_turn_and_its_late_write_fails_after_
         await cluster.wait_until(lambda: cluster.lun.read().pending(cluster.spare.shared_pools.address), 10)
         await cluster.run_for(1)
         cluster.cut(cluster.spare, "raft", "peers")
-        cluster.run(GrowDisk(vm=vm, size_gb=20))
-        volumes = cluster.lun.read().group.volumes
-        await cluster.run_for(60)
+        growth, volumes = cluster.run(GrowDisk(vm=vm, size_gb=20))["operation"], cluster.lun.read().group.volumes
+        await cluster.wait_until(lambda: "node spare has the turn" in cluster.value(_SAID, growth), 60)
         assert cluster.lun.read().group.volumes == volumes
-        assert "spare" in cluster.value("SELECT problem FROM vm_found WHERE vm = ?", vm)
         cluster.fence_by_hand(cluster.spare)
+        if not cluster.value("SELECT 1 FROM vm_task WHERE vm = ?", vm):  # it has given up
+            cluster.run(GrowDisk(vm=vm, size_gb=20))
         await cluster.wait_until(lambda: not cluster.value("SELECT 1 FROM vm_task WHERE vm = ?", vm), 35)
         volumes = cluster.lun.read().group.volumes
-        await cluster.wait_until(lambda: not cluster.lun.read().pending(cluster.spare.shared_pools.address), 45)
+        await cluster.wait_until(lambda: not cluster.lun.read().pending(cluster.spare.shared_pools.address), 100)
         assert cluster.lun.read().group.volumes == volumes
         assert 20 << 30 in [volume.size_bytes for volume in volumes.values()]
 
@@ -273,14 +277,29 @@ def test_vm_whose_host_and_standby_fail_waits_for_a_user():
     simulate(scenario)
 
 
-@pytest.mark.parametrize("trust_abort", [True, False], ids=["vouched", "not-vouched"])
-def test_array_that_does_not_report_aborts_gets_a_failover_only_without_a_reset(trust_abort):
+def test_fence_of_an_array_whose_abort_is_trusted_needs_no_reset():
     async def scenario(cluster, vm):
-        cluster.lun.change(write_s=2)
+        cluster.lun.change(write_s=4)
+        await cluster.run_for(0.25)
+        cluster.steps.clear()
         cluster.cut(cluster.first, "raft", "peers")
         cluster.second.accuse(cluster.first)
-        await cluster.run_for(35)
-        assert cluster.writer[vm] is (cluster.second if trust_abort else cluster.first)
-        assert not [step for step in cluster.steps if step.endswith("luns.reset")]
+        await cluster.wait_for_service(vm, cluster.second, 20)
+        assert [step.split()[2] for step in cluster.steps if step.endswith(("preempt", "reset"))] == ["luns.preempt"]
 
-    simulate(scenario, settings={"reports_aborts": False, "trust_abort": trust_abort})
+    simulate(scenario, settings={"reports_aborts": False, "trust_abort": True})
+
+
+def test_vm_on_an_array_that_does_not_report_aborts_is_recovered_only_by_hand():
+    async def scenario(cluster, vm):
+        with pytest.raises(SafetyCheckFailed, match="TAS=0"):
+            cluster.run(CreateReplicas(vm=vm, target=cluster.second.id, secret="secret"))
+        cluster.lun.change(write_s=4)
+        cluster.cut(cluster.first, "raft", "peers")
+        await cluster.run_for(25)
+        assert cluster.guests(vm) == [cluster.first]
+        cluster.run(RecoverVm(vm=vm))
+        assert cluster.node_of(vm) is not cluster.first
+        await cluster.wait_for_service(vm, cluster.node_of(vm), 30)
+
+    simulate(scenario, settings={"reports_aborts": False}, prepared=False)

@@ -20,7 +20,7 @@ pytestmark = [] if "SEEDS" in os.environ else pytest.mark.soak
 
 def changes_of_disks(cluster, vm):
     def grow(_):
-        size_bytes = cluster.value("SELECT size_bytes FROM vm_disk WHERE vm = ? ORDER BY number", vm)
+        size_bytes = cluster.value("SELECT size_bytes FROM vm_disk WHERE vm = ? AND n = 0", vm)
         send(cluster, GrowDisk(vm=vm, size_gb=(size_bytes >> 30) + 1))
 
     return {"grow": (3, grow), "add-disk": (2, lambda _: send(cluster, AddDisk(vm=vm, size_gb=1)))}

@@ -115,8 +115,7 @@ class FakeLun(msgspec.Struct, kw_only=True, omit_defaults=True):
         if request.kind == "close":
             self._close_gate(request)
         elif request.kind == "open":
-            host = self.hosts[request.host]
-            host.gate, host.gate_bytes, request.result = "open", self.size_bytes, "done"
+            self._open_gate(request)
         elif request.stage == "program":
             self._leave_program(request)
         elif request.kind in ("register", "preempt", "reset"):
@@ -134,18 +133,29 @@ class FakeLun(msgspec.Struct, kw_only=True, omit_defaults=True):
         if not any(each.passes_gate and each.stage != "program" for each in self.pending(request.host)):
             host.gate, host.gate_bytes, request.result = "closed", host.gate_bytes or self.size_bytes, "done"
 
+    def _open_gate(self, request: Request) -> None:
+        if not self._is_closing(request.host):
+            host = self.hosts[request.host]
+            host.gate, host.gate_bytes, request.result = "open", self.size_bytes, "done"
+
+    def _is_closing(self, host: str) -> bool:
+        return any(each.kind == "close" and each.stage == "queued" for each in self.pending(host))
+
     def _leave_program(self, request: Request) -> None:
         if request.passes_gate and self.hosts[request.host].gate != "open":
             request.result = "closed"
-        elif not request.passes_gate or not any(
-            each.kind == "close" and each.stage == "queued" for each in self.pending(request.host)
-        ):
+        elif not request.passes_gate or not self._is_closing(request.host):
             request.stage = "queued"
 
     def _send(self, request: Request, is_full: bool) -> None:
         """The array compares a write with the reservation when it arrives. Multipath tries no other path after that."""
         host = self.hosts[request.host]
-        if not (ports := host.ports_used(self.now_s)):
+        ports = host.ports_used(self.now_s)
+        if request.kind == "note":  # its program tries one path after the other, and none of them has a queue
+            up = host.ports_up()
+            ports = [port for port in up if self.reservations.allows_write(host.nexus(port))] or up
+            request.result = "" if ports else "closed"
+        if not ports:
             return
         host.last_port = next((port for port in ports if port > host.last_port), ports[0])
         request.nexus = host.nexus(host.last_port)
@@ -182,7 +192,7 @@ class FakeLun(msgspec.Struct, kw_only=True, omit_defaults=True):
             self._abort(request, self._writes_in_array())
         else:
             keys = {number: self._key_of(self.requests[number]) for number in self._writes_in_array()}
-            if not self.reservations.preempt(host.nexus(ports[0]), request.own_key, request.key):
+            if not any(self.reservations.preempt(host.nexus(port), request.own_key, request.key) for port in ports):
                 request.result = "refused"
             else:
                 self._abort(

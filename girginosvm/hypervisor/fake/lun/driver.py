@@ -178,7 +178,7 @@ class FakeLuns:
     async def grow_group(self, wwid: str) -> None:
         """See ``Luns``."""
         group = await self._read_group("grow_group", wwid)
-        group.device_bytes = self.link.attachment(wwid).gate_bytes
+        group.device_bytes = max(group.device_bytes, self.link.attachment(wwid).gate_bytes)
         await self._write_group(wwid, group)
 
     async def read_notes(self, wwid: str) -> dict[str, str]:
@@ -189,7 +189,7 @@ class FakeLuns:
         """See ``Luns``."""
         if not name.replace("-", "").isalnum():
             raise ValueError(f"{name!r} cannot be the name of a note")
-        if not (await self._ask("write_note", wwid, needs_multipath=True))[0].group:
+        if not (await self._ask("write_note", wwid))[0].group:
             raise _no_group(wwid)
         await self._write(wwid, Request(kind="note", host=self.link.address, name=name, text=text))
 
@@ -298,10 +298,10 @@ class FakeLuns:
 
     async def fill(self, spec: VolumeSpec) -> None:
         """See ``Luns``. As with other fake disks, the text of an image is empty."""
-        await self._state.apply_faults("luns.fill")
-        wwid = wwid_of(spec.path)
-        self.link.require_active(spec.path)
-        extents = self.link.attachment(wwid).devices[spec.path].volume.extents
+        _, host = await self._ask("fill", wwid := wwid_of(spec.path))
+        if spec.path not in host.devices:
+            raise HostError("volume-lost", f"{spec.path}: No such file or directory")
+        extents = host.devices[spec.path].volume.extents
         await self._write(wwid, Request(kind="fill", host=self.link.address, name=spec.path, extents=extents))
 
     def _known(self, wwid: str) -> Attachment | None:
@@ -316,9 +316,9 @@ class FakeLuns:
             yield lun, host
 
     async def _ask(self, method: str, wwid: str, *, needs_multipath: bool = False) -> tuple[FakeLun, Attachment]:
-        """Return the state when the array answers. A SCSI command without a path fails at once, and a read waits."""
+        """Return the state when the array answers. That fails at once without a path; a read waits for multipath."""
         await self._state.apply_faults(f"luns.{method}")
-        if needs_multipath:
+        if needs_multipath and self.link.attachment(wwid).ports_up():
             await self._wait(wwid, lambda lun: bool(lun.hosts[self.link.address].ports_used(lun.now_s)))
         with self._edit(wwid) as (lun, host):
             if not host.ports_up():

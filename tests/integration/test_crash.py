@@ -32,6 +32,7 @@ from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_cluster_comparison import REPLACEMENT_FAILPOINTS
 from tests.integration.test_cluster_selftest import TRIAL_FAILPOINTS
+from tests.integration.test_encrypted_pools import POOL_KEY_FAILPOINTS
 from tests.integration.test_frozen_vms import LEADERLESS_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_host_network import HOST_NETWORK_FAILPOINTS
@@ -159,6 +160,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *LUN_POOL_FAILPOINTS,
         *LUN_VOLUME_FAILPOINTS,
         *POOL_DISK_FAILPOINTS,
+        *POOL_KEY_FAILPOINTS,
     )
     covered = {point.partition("/")[2] for point in (*case_failpoints, *other_failpoints)}
     assert len(named_failpoints()) >= 30

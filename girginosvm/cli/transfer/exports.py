@@ -12,6 +12,7 @@ from girginosvm.cli import remote, transfers
 from girginosvm.cli.backup_files import new_file, not_written
 from girginosvm.cli.client import Client, new_idempotency_key
 from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display.notes import result_warnings
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError, usage_error
@@ -59,6 +60,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
 def _make_export(invocation: Invocation, client: Client, console: Console) -> str:
     """Return the ID of the complete export. Ctrl-C cancels it."""
     answer = remote.send(invocation, client, can_server_wait=False)[0].value
+    console.print_paragraphs(result_warnings(invocation.command["name"], answer))
     progress = ProgressPrinter(console.stderr, console.stderr_is_tty)
     try:
         wait_for_operation(client, answer["operation"], progress, timeout_s=invocation.options._timeout)

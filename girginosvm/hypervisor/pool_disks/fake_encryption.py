@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.failpoints import failpoint
 from girginosvm.core.storage.pool_disks import HostDisk, group_of
 from girginosvm.core.storage.pool_keys import KeyPlace, key_id
 from girginosvm.core.texts.messages import Message
@@ -145,8 +146,10 @@ class FakeHostKeys:
 
     async def store(self, pool: str, key: str) -> None:
         """See ``HostKeys``."""
+        failpoint("pool-key.rename:before")
         with self._state.edit("pool_keys") as keys:
             keys[pool] = {"key": key, "tpm": self._tpm()}
+        failpoint("pool-key.rename:after")
 
     def delete(self, pool: str) -> None:
         """See ``HostKeys``."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
-
 from tests.support.lab.kernel_host import KERNEL_OPTIONS, KernelHost
 from tests.support.lab.kvm_service_host import KvmServiceHost
 
@@ -12,10 +10,6 @@ class TpmHost(KernelHost):
     """The kernel finds the TPM through ACPI."""
 
     kernel_options = KERNEL_OPTIONS.replace(" acpi=off", "")
-
-    def replace_tpm(self) -> None:
-        """Give a host that is off another TPM, as a new mainboard does."""
-        shutil.rmtree(self.state / "tpm")
 
     def _start_machine(self) -> None:
         (self.state / "tpm").mkdir(exist_ok=True)

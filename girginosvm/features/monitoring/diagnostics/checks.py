@@ -15,7 +15,11 @@ from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.file_checks import check_files
 from girginosvm.features.monitoring.diagnostics.messages import for_platform
 from girginosvm.features.monitoring.diagnostics.physical_disk_checks import check_physical_disks
-from girginosvm.features.monitoring.diagnostics.pool_checks import check_guest_storage, check_shared_pools
+from girginosvm.features.monitoring.diagnostics.pool_checks import (
+    check_encrypted_pools,
+    check_guest_storage,
+    check_shared_pools,
+)
 from girginosvm.features.monitoring.diagnostics.probe_checks import check_probes
 from girginosvm.features.monitoring.diagnostics.rack_checks import check_racks
 from girginosvm.features.monitoring.diagnostics.recovery_key_checks import check_recovery_key
@@ -63,6 +67,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]] | Stored, ...]] = (
     node.check_shutdown,
     node.check_orphan_domains,
     Stored(node.check_pools, judges_reports=True),
+    Stored(check_encrypted_pools, is_routine=False, judges_reports=True),
     Stored(check_shared_pools, is_routine=False, judges_reports=True),
     check_guest_storage,
     Stored(node.check_replication),

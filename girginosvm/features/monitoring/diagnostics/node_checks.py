@@ -22,6 +22,7 @@ from girginosvm.features.network.network.records import all_networks
 from girginosvm.features.network.network.service import network_problems
 from girginosvm.features.replication.replica.service import names_of_separated_vms, names_of_vms_with_copy
 from girginosvm.features.storage.pool.service import PoolReport, reported_pools
+from girginosvm.features.storage.pool_encryption.records import key_states
 
 SLOW_FLUSH_MS: Final = 500
 STALLED_FLUSH_MS: Final = 3_000  # by then a leader steps down
@@ -284,8 +285,9 @@ def _describe_orphan(orphan: OrphanDomain) -> Check:
 
 
 def check_pools(situation: Situation) -> list[Check]:
-    """Every pool is available and has more free space than its reserve."""
-    return [_check_pool(pool) for pool in reported_pools(situation.db, situation.node)]
+    """Every pool is available and has more free space than its reserve. Another check reports the locked ones."""
+    locked = {state.name for state in key_states(situation.db) if state.node == situation.node and state.is_locked}
+    return [_check_pool(pool) for pool in reported_pools(situation.db, situation.node) if pool.name not in locked]
 
 
 def _check_pool(pool: PoolReport) -> Check:

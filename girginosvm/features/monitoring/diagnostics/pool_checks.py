@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.monitoring.alert.rules.luns import lun_findings
 from girginosvm.features.monitoring.alert.rules.shared_pools import waiting_fences
 from girginosvm.features.monitoring.diagnostics.facts import Facts, Situation
 from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.monitoring.diagnostics.responses import Check, State
 from girginosvm.features.replication.protection.service import PREPARED_VMS
+from girginosvm.features.storage.pool_encryption.records import KeyState, key_states
 from girginosvm.features.storage.shared_pool import records, service
 from girginosvm.features.storage.shared_pool.records import SharedPool
 from girginosvm.state.reader import Reader
@@ -37,6 +39,25 @@ def check_guest_storage(facts: Facts) -> list[Check]:
         holder, disk = storage.holders[0]
         results.append(check_result("pool", "warn", "pool.held", "pool.held", names=devices, name=holder, disk=disk))
     return results
+
+
+def check_encrypted_pools(situation: Situation) -> list[Check]:
+    """This host has unlocked its encrypted pools, and will do so after its next boot."""
+    node = node_name(situation.db, situation.node)
+    return [_check_key(state, node) for state in key_states(situation.db) if state.node == situation.node]
+
+
+def _check_key(state: KeyState, node: str) -> Check:
+    name, why = state.name, state.problem or "its disks cannot be unlocked"
+    if state.is_locked:
+        return check_result("pool", "fail", "pool.locked", "pool.unlock", name=name, node=node, why=why)
+    if state.host_key == "missing":
+        return check_result("pool", "fail", "pool.key-missing", "pool.unlock", name=name, node=node, why=why)
+    if not state.host_key:
+        return check_result("pool", "warn", "pool.clear", "pool.clear", name=name)
+    if state.problem:
+        return check_result("pool", "warn", "pool.unsealed", "pool.unsealed", name=name, node=node)
+    return check_result("pool", "ok", "pool.key-tpm" if state.host_key == "tpm" else "pool.key-file", name=name)
 
 
 def check_shared_pools(situation: Situation) -> list[Check]:

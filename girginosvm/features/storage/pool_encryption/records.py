@@ -70,3 +70,27 @@ def cluster_keys(db: Database, name: str, node: str, keys: tuple[str, ...]) -> C
     pool = user_of_group(db, name)
     command = unlock_command(pool.name if pool else name, node_name(db, node))
     return ClusterKeys(pool=name, keys=keys, other_hosts=tuple(db.column(sql, (name, node))), command=command)
+
+
+class KeyState(Record, frozen=True, kw_only=True):
+    """What a node has last reported about an encrypted pool. ``pool`` is its ID, and ``name`` its present name."""
+
+    pool: str
+    name: str
+    node: str
+    host_key: KeyPlace
+    problem: str
+    is_locked: bool
+
+
+def key_states(db: Database) -> list[KeyState]:
+    """Return the state of each encrypted pool on each node that has it. ``host_key`` is empty for clear text."""
+    sql = """SELECT f.pool, ?3 AS name, f.node, ifnull(host_key, '') AS host_key, ifnull(e.problem, '') AS problem,
+      problem_code = 'pool-locked' AS is_locked FROM pool_found f LEFT JOIN pool_encryption e ON e.node = f.node
+      AND e.name = ?2 WHERE f.pool = ?1 AND (capacity_bytes > 0 OR problem_code = 'pool-locked') ORDER BY f.node"""
+    return [
+        state
+        for name in db.column("SELECT DISTINCT name FROM pool_key ORDER BY name")
+        if (pool := user_of_group(db, name))
+        for state in db.load(KeyState, sql, (pool.id, name, pool.name))
+    ]

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.storage.pool_keys import unlock_command
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.monitoring.alert.lifecycle import Cause
@@ -15,6 +16,7 @@ from girginosvm.features.monitoring.alert.rules import shared_pools
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation
 from girginosvm.features.storage.health import findings
 from girginosvm.features.storage.health.records import troubled_parts
+from girginosvm.features.storage.pool_encryption.records import key_states
 from girginosvm.state.records import Record
 
 # The pools of each node that are not in order. A volume group need not be on a node that has no disks in it.
@@ -71,13 +73,16 @@ def _pools(situation: Situation, *, troubles: tuple[str, ...]) -> Iterator[Cause
     """The rule is about the first of ``troubles``. The others are worse, so they hide its alert and do not end it."""
     yield from _OF_SHARED_POOLS[troubles[0]](situation)
     file_systems = set()
+    locked = {(state.pool, state.node) for state in key_states(situation.db) if state.is_locked}
     for pool in _troubled_pools(situation):
         if pool.is_shared or pool.trouble not in troubles:
             continue
         is_repeated = not pool.problem and (pool.node, pool.filesystem) in file_systems
         if pool.filesystem and pool.trouble == troubles[0]:
             file_systems.add((pool.node, pool.filesystem))
-        message, advice = _texts(pool, troubles[0], situation.node_names.get(pool.node, pool.node))
+        node = situation.node_names.get(pool.node, pool.node)
+        message, advice = _texts(pool, troubles[0], node)
+        advice = _unlock_advice(pool.name, node) if (pool.pool, pool.node) in locked else advice
         yield Cause(
             resource="pool",
             object=f"{pool.node}/{pool.pool}",
@@ -87,6 +92,31 @@ def _pools(situation: Situation, *, troubles: tuple[str, ...]) -> Iterator[Cause
             advice=advice,
             is_hidden=pool.trouble != troubles[0] or is_repeated or situation.is_excused(pool.node),
         )
+
+
+def _unlock_advice(pool: str, node: str) -> Message:
+    return phrase("give the host a new key, which changes no data: {command}", command=unlock_command(pool, node))
+
+
+def _missing_keys(situation: Situation) -> Iterator[Cause]:
+    """Once the pool is locked, the rule ``pool-unavailable`` says so."""
+    for state in key_states(situation.db):
+        if state.host_key == "missing":
+            node = situation.node_names.get(state.node, state.node)
+            yield Cause(
+                resource="pool",
+                object=f"{state.node}/{state.pool}",
+                name=state.name,
+                node=state.node,
+                message=phrase(
+                    "storage pool {pool} stays locked after the next boot of {node}: {why}",
+                    pool=state.name,
+                    node=node,
+                    why=state.problem,
+                ),
+                advice=_unlock_advice(state.name, node),
+                is_hidden=state.is_locked or situation.is_excused(state.node),
+            )
 
 
 def _disks(situation: Situation, *, states: tuple[str, ...]) -> Iterator[Cause]:
@@ -140,6 +170,15 @@ RULES: Final = (
         severity="warning",
         delay_s=600,
         find=partial(_pools, troubles=("low", "full", "unavailable")),
+        overview="girginosvm storage pool list",
+        interval_s=30,
+    ),
+    Rule(
+        name="pool-key-missing",
+        description=phrase("a host has no key for its encrypted storage pool"),
+        severity="warning",
+        delay_s=60,
+        find=_missing_keys,
         overview="girginosvm storage pool list",
         interval_s=30,
     ),

@@ -99,6 +99,8 @@ export default {
   "title.disk-full": "Disk dolu",
   "title.disk-missing": "Saklanan disk bulunamadı",
   "title.disk-not-empty": "Diskte veri var veya disk kullanımda",
+  "title.pool-locked": "Şifreli bir depolama havuzu kilitli",
+  "title.pool-not-encrypted": "Depolama havuzunda açılacak bir kilit yok",
   "title.pool-disks-busy": "Bir düğüm hâlâ havuzun diskleri üzerinde çalışıyor",
   "title.disk-outside-pools": "Bir disk depolama havuzlarının dışında",
   "title.disk-stalled": "Düğümün diski yanıt vermiyor",

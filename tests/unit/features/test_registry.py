@@ -203,6 +203,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "shared_pool",
             *("shared_disks", "shared_disks"),  # a failover hurries both
             *("network-change", "encryption"),
+            "pool_encryption",
         ],
         [
             "node",

@@ -143,8 +143,12 @@ class ReportDiskWork(Command, frozen=True, kw_only=True):
 
 def _end_work(tx: Tx, operation: str, node: str, code: str, problem: str) -> None:
     """End the work of one node, and the operation with that of the last one."""
-    sql = "SELECT name FROM pool_disk_work WHERE operation = ? AND node = ? AND disks = '' AND NOT has_ended"
-    if not code and (released := tx.value(sql, (operation, node))):
+    released = tx.value(
+        "SELECT name FROM pool_disk_work WHERE operation = ? AND node = ? AND disks = '' AND NOT has_ended "
+        "ORDER BY name",
+        (operation, node),
+    )
+    if released and not code:
         encryption.forget_disks(tx, released, node)
     tx.execute(
         "UPDATE pool_disk_work SET has_ended = 1, problem_code = ?, problem = ? "

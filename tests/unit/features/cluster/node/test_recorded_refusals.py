@@ -96,6 +96,7 @@ from girginosvm.features.storage.pool.acceptance import ReportAcceptance
 from girginosvm.features.storage.pool.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.pool.expiry import ExpireDisks
 from girginosvm.features.storage.pool_disks.commands import ReportDiskWork
+from girginosvm.features.storage.pool_encryption.commands import ReportPoolEncryption, ReportUnlock
 from girginosvm.features.storage.shared_pool.reports import ReportPoolSurvey, ReportSharedPool
 from girginosvm.features.storage.shared_pool.unused_disks import ReportUnusedDisks
 from girginosvm.features.tenants.availability.gaps import ReportAbsence
@@ -282,6 +283,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportReplicaRemoved": lambda: ReportReplicaRemoved(vm="v", node=NODE),
     "ReportEncryption": lambda: ReportEncryption(node=NODE, generation=1),
     "ReportReplicationAddress": lambda: ReportReplicationAddress(node=NODE),
+    "ReportUnlock": lambda: ReportUnlock(request="r", node=NODE),
+    "ReportPoolEncryption": lambda: ReportPoolEncryption(name="p", node=NODE, host="h", host_key="file"),
     "ReportDiskWork": lambda: ReportDiskWork(operation="o", node=NODE),
     "ReportHostStep": lambda: ReportHostStep(node=NODE, step_index=0, result="done"),
     "RecordClients": lambda: RecordClients(node=NODE),

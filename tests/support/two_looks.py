@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable
 
 from playwright.sync_api import Page, expect
@@ -12,6 +13,7 @@ from tests.support.panel_sessions import OpenPanel, press
 
 # To look at the screenshots of the other combinations of width, colours and language: OTHER_LOOKS=1
 _OTHER_LOOKS = [(390, "light", "en-US"), (1440, "dark", "tr-TR")]
+_SCRIPT_VALUES = re.compile(r"false,|undefined|\[object ")
 
 
 class TwoLooks:
@@ -34,6 +36,7 @@ class TwoLooks:
         """Check the accessibility of both, when they have these texts."""
         for page, text, language in ((self.page, english, "en"), (self.turkish, turkish, "tr")):
             expect(page.locator("body")).to_contain_text(text)
+            expect(page.locator("main")).not_to_contain_text(_SCRIPT_VALUES)
             page.get_by_text(text).last.hover()  # scrolls there, even if the page is drawn again meanwhile
             assert check(page, f"{self._prefix}-{name}-{language}-{page.viewport_size['width']}") == []
 

@@ -281,12 +281,12 @@ function drawForm(element, definition, pageName, schema) {
     if (definition.faults && fields.showErrors(definition.faults(fields.values()))) return;
     submitButton.disabled = true;
     error.box.hidden = true;
-    if (definition.waiting) status.textContent = t(definition.waiting);
     try {
       if ((await behaviour.ready()) === false) {
         submitButton.disabled = false;
-        return update();
+        return;
       }
+      if (definition.waiting) status.textContent = t(definition.waiting);
       const values = behaviour.toSend(fields.values());
       const answer = await send(definition.method, definition.path, values, key);
       await behaviour.sent(answer);

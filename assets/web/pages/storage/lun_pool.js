@@ -23,6 +23,7 @@ export const lacksPaths = (share) => share.heard && !share.problem && share.path
 
 export const pathsText = ({ paths, paths_up: up }) => paths > 0 && t("lun.paths", { up: number(up), all: number(paths) });
 
+/** Nothing for a pool of another kind. */
 export function lunNotes({ shared, nodes }) {
   const weak = nodes.filter(lacksPaths).map((share) => share.node);
   return [

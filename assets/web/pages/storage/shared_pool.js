@@ -63,7 +63,7 @@ export function sharedNotes(pool) {
   return [
     pool.waiting_vms.length > 0 && waitingNote(pool),
     lost.length > 0 && statusNote("attn", t("shared.lost", { nodes: lost.join(", ") })),
-    shared.lun && lunNotes(pool),
+    ...lunNotes(pool),
     health === "error" && (shared.full || !shared.lun) && statusNote("fault", t(shared.full ? "shared.full" : "shared.error"), report),
     health === "warning" && !shared.lun && statusNote("attn", t("shared.warning"), report),
     shared.unknown_clients.length > 0 && statusNote("fault", t("shared.clients.say"), t("shared.clients.end")),

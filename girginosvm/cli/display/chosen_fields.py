@@ -35,6 +35,7 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes"),
         *("largest_disk_bytes", "reserve_percent", "overcommit_percent", "health", "failover_ms", "waiting_vms"),
         *("ceph_monitors", "ceph_pool", "ceph_user", "nfs", "health_detail", "fence", "fence_problem", "tried_at"),
+        "trust_abort",
         *("id", "nodes", "orphans", "unknown_clients"),
     ),
     "operation show": (

@@ -30,6 +30,7 @@ _SPELLINGS: Final = {
             "IP",
             "IPv6",
             "ISO",
+            "LUN",
             "MAC",
             "MTU",
         ),

@@ -45,3 +45,25 @@ def note_missing_nodes(invocation: Invocation, client: Client, console: Console,
         if not (answer["items"] or notes):
             notes = ["No node has a multipath device. Attach a LUN on each node, with iSCSI or Fibre Channel."]
         console.print_paragraphs(notes)
+
+
+def readable_report(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
+    """Put the report on an array into lines of its own, for a person at a terminal."""
+    if not (console.has_reader(invocation) and (lun := answer.get("lun"))):
+        return answer
+    abilities = [
+        name for name, field in (("reservations of type 7", "has_type_7"), ("APTPL", "has_aptpl")) if lun[field]
+    ]
+    return {name: value for name, value in answer.items() if name != "lun"} | {
+        "lun": f"{lun['wwid']}, {format_size(lun['size_bytes'])}",
+        "array": lun["model"],
+        "abilities": ", ".join((*abilities, f"TAS={int(lun['reports_aborts'])}")),
+        **{name: lun[name] for name in ("trust_abort", "registrations", "fenced_node", "untried_because", "paths")},
+    }
+
+
+def warn_of_claim(invocation: Invocation, pool: dict[str, Any]) -> str:
+    """Say what the claim of a LUN does to other hosts."""
+    if pool.get("kind") != "lun" or pool["shared"]["claimed"]:
+        return ""
+    return "The claim fences all hosts on this LUN that are not nodes of this cluster. Their guests stop."

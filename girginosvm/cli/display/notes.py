@@ -161,6 +161,8 @@ def result_notes(command: str, result: Any) -> list[str]:
             "would be protected "
             "until enough voting nodes are online again."
         ]
+    if command == "storage pool show" and (shared := result.get("shared")) and shared.get("failover_problem"):
+        return [f"Warning: {shared['failover_problem']}"]
     if command == "storage pool show" and result.get("failover_ms"):
         return [
             "A VM can start before it gets its network. To see both times with your settings: "

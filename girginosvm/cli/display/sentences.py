@@ -156,13 +156,15 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
         "from writing, which a failover needs.",
         "": "The storage pool {name} was created.",
     },
-    "storage pool check": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
+    "storage pool check": {
+        "untried_because": "The storage pool {name} works on {nodes}. Its fence was {fence} this time: "
+        "{untried_because}",
+        "": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
+    },
     "storage pool fence": "{node} was fenced in storage pool {pool}. It is admitted again by itself.",
     "storage pool claim": "The storage pool {pool} now belongs to this cluster.",
     "storage pool set": {
-        "fence_resets=no": "A fence in the storage pool {pool} no longer resets the LUN. It relies on the array to "
-        "wait for the writes of the fenced host.",
-        "fence_resets": "A fence in the storage pool {pool} resets the LUN.",
+        "reset": "The reset of the LUN in a fence of the storage pool {pool} is now {reset}. Its fence is {fence}.",
         "": "The storage pool {pool} was changed. Running guests keep the old user and key until they are started "
         "again or migrate. To list the guests that still have another user: girginosvm storage pool check {pool}",
     },

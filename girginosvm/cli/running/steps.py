@@ -97,6 +97,8 @@ STEPS: Final[dict[str, Steps]] = {
     "storage disk forget": {"question": "running.questions:forget_disk"},
     "storage lun list": {"add_notes": "display.luns:note_missing_nodes"},
     "storage pool add": {"prepare": "display.pool_disks:prepare", "add_notes": "running.new_vms:offer_pool_as_default"},
+    "storage pool check": {"complete": "display.luns:readable_report"},
+    "storage pool claim": {"warn": "display.luns:warn_of_claim"},
     "storage pool extend": {"prepare": "display.pool_disks:prepare"},
     **_each("update", "apply rollback resume", {"run": "rolling.update:run"}),
     "vm backup files": {"run": "backup_files:run"},

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, HostError
+from girginosvm.core.errors import Conflict, HostError, Invalid
 from girginosvm.core.storage.shared import LunSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -17,7 +17,6 @@ from girginosvm.features.storage.lun_pool.records import key_of
 from girginosvm.features.storage.lun_pool.responses import LunReport
 from girginosvm.features.storage.lun_pool.trial import Looks, LunTrial
 from girginosvm.features.storage.shared_pool import commands, marker, requests
-from girginosvm.features.storage.shared_pool.given_settings import invalid
 from girginosvm.features.storage.shared_pool.records import FenceProof, SharedPool
 from girginosvm.features.storage.shared_pool.responses import CheckedPool
 from girginosvm.features.storage.shared_pool.service import unclaimed_reason
@@ -130,10 +129,12 @@ async def _store(pool: SharedPool, settings: LunSettings, looks: Looks, proof: F
 async def set_pool(pool: SharedPool, settings: LunSettings, request: requests.SetPool) -> dict[str, str]:
     """Store whether the fence resets the LUN. No test can show that, so none runs."""
     if request.trust_abort is None or request.ceph_monitors or request.ceph_user or request.key:
-        raise invalid("trust_abort", phrase("the only setting of a pool on a LUN is --trust-abort or --no-trust-abort"))
+        raise Invalid(
+            "body-invalid", phrase("the only setting of a pool on a LUN is --trust-abort or --no-trust-abort")
+        )
     changed = msgspec.structs.replace(settings, trust_abort=request.trust_abort)
     command = commands.StorePoolSettings(pool=pool.id, revision=pool.revision, settings=changed, key="")
-    return dict(await propose_as_user(command)) | {"fence_resets": "no" if request.trust_abort else "yes"}
+    return dict(await propose_as_user(command)) | {"reset": "off" if request.trust_abort else "on"}
 
 
 async def claim_pool(context: NodeContext, pool: SharedPool, settings: LunSettings) -> dict[str, str]:

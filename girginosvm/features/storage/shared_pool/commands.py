@@ -25,7 +25,7 @@ from girginosvm.features.storage.shared_pool.records import (
     shared_pools,
     storage_of,
 )
-from girginosvm.features.storage.shared_pool.service import get_shared_pool, reaching_nodes
+from girginosvm.features.storage.shared_pool.service import get_shared_pool, manual_failover_reason, reaching_nodes
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -96,6 +96,8 @@ def _await_nodes(tx: Tx, pool: str) -> dict[str, str]:
     """Return an answer whose operation ends when the nodes use the pool, so that the next request can, too."""
     row = get_shared_pool(tx, pool)
     answer = {"pool": pool, "fence": row.fence}
+    if reason := manual_failover_reason(row):
+        answer["warning"] = reason.text
     if not row.is_claimed:
         return answer | {"next": f"girginosvm storage pool claim {row.name}"}
     operation = operations.start(

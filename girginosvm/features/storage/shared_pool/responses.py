@@ -18,6 +18,7 @@ class SharedPoolDetails(msgspec.Struct, frozen=True, kw_only=True):
     test, at ``fence_at``, which took ``fence_ms``. ``orphans``: disks that belong to no VM; see `storage disk retain`.
 
     ``lun``: its WWID. ``trust_abort``: its fence does not reset the LUN. ``reports_aborts``: the array's bit TAS.
+    ``failover_problem``: why that rules an automatic failover out.
     """
 
     ceph_monitors: tuple[str, ...] = ()
@@ -28,6 +29,7 @@ class SharedPoolDetails(msgspec.Struct, frozen=True, kw_only=True):
     lun: str = ""
     trust_abort: bool | None = None
     reports_aborts: bool | None = None
+    failover_problem: str = ""
     claimed: bool
     full: bool
     health_detail: str
@@ -84,7 +86,8 @@ def describe(db: Database, pool: records.SharedPool) -> SharedPoolDetails:
             details, ceph_monitors=at.monitors, ceph_pool=at.pool, ceph_user=at.user, ceph_fsid=at.fsid
         )
     if isinstance(at, LunSettings):
+        problem = reason.text if (reason := service.manual_failover_reason(pool)) else ""
         return msgspec.structs.replace(
-            details, lun=at.wwid, trust_abort=at.trust_abort, reports_aborts=at.reports_aborts
+            details, lun=at.wwid, trust_abort=at.trust_abort, reports_aborts=at.reports_aborts, failover_problem=problem
         )
     return msgspec.structs.replace(details, nfs=f"{at.server}:{at.export}")

@@ -120,8 +120,8 @@ def manual_failover_reason(pool: SharedPool) -> Message | None:
     if not isinstance(at := pool.settings, LunSettings) or at.reports_aborts or at.trust_abort:
         return None
     return phrase(
-        "the array of storage pool {name} has TAS=0, so a fence would stall the guests of other nodes for a minute; "
-        "set TAS on the array and run `girginosvm storage pool check {name}`, or see --trust-abort",
+        "storage pool {name} has no automatic failover: its array has TAS=0, so a fence would stall the guests of "
+        "other nodes for a minute; set TAS there and run `girginosvm storage pool check {name}`, or see --trust-abort",
         name=pool.name,
     )
 

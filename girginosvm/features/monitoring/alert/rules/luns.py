@@ -78,10 +78,10 @@ def _waits(db: Reader, pool: SharedPool) -> Iterator[LunFinding]:
 
 def _degraded(pool: SharedPool, current: list[LunNode], rows: list[LunNode]) -> Iterator[LunFinding]:
     if impaired := [row for row in current if row.paths_up < row.paths]:
-        nodes = first_names(f"{row.name} ({row.paths - row.paths_up}/{row.paths})" for row in impaired)
+        nodes = first_names(f"{row.name} ({row.paths_up}/{row.paths})" for row in impaired)
         yield LunFinding(
             "degraded",
-            phrase("paths to the LUN are down: {nodes}", nodes=nodes),
+            phrase("only some paths to the LUN are up: {nodes}", nodes=nodes),
             phrase("check the cables, the switches and the ports of the array; on the host: multipath -ll"),
         )
     sized = [row for row in current if row.size_bytes]

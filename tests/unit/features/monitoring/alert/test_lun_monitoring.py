@@ -2,7 +2,6 @@
 
 import pytest
 from msgspec.structs import replace
-from tests.support.lun_access import LunEntries
 
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
@@ -13,6 +12,7 @@ from girginosvm.features.storage.lun_pool.commands import ReportLunPaths
 from girginosvm.features.storage.lun_pool.records import LunFigures
 from girginosvm.features.storage.shared_pool.commands import StorePoolSettings
 from tests.support.incident_records import incident_of
+from tests.support.lun_access import LunEntries
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.replica_records import run_vm
 from tests.support.shared_failover import protect_shared
@@ -46,7 +46,7 @@ def doctor(engine):
 @pytest.mark.parametrize(
     ("figures", "text"),
     [
-        ({"paths_up": 1}, "paths to the LUN are down: first (1/2)"),
+        ({"paths_up": 1}, "only some paths to the LUN are up: first (1/2)"),
         (
             {"size_bytes": 900 * GIB},
             "the pool cannot grow, because these nodes still see a smaller LUN: first (900 GiB)",

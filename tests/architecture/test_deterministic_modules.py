@@ -51,6 +51,7 @@ SINGLE_NODE_FILES = (
     "step_runner.py",
     "vm_steps.py",
     "local_files.py",
+    *(f"lun_pool/{name}.py" for name in ("creation", "listing", "path_watch", "preconditions", "steps")),
     "examine_adopted.py",
     "fencing.py",
     "file_users.py",

@@ -2256,6 +2256,7 @@ export default {
   "{node} cannot read LUN {wwid}: {reason}": "{node}, {wwid} LUN'unu okuyamıyor: {reason}",
   "the array refuses writes on the path {device}": "depolama ünitesi {device} yolundan yazmayı reddediyor",
   "a write on the path {device} has failed: {reason}": "{device} yolundan yazma başarısız oldu: {reason}",
+  "to register all paths of a node anew, move its VMs away, and run: girginosvm storage pool fence POOL NODE": "bir düğümün tüm yollarını yeniden kaydetmek için sanal makinelerini taşıyın ve şunu çalıştırın: girginosvm storage pool fence POOL NODE",
   "all its paths are down": "tüm yolları kopuk",
   "`lsblk` on that host shows what uses it": "onu neyin kullandığını o sunucuda `lsblk` gösterir",
   "if no host needs that data any more, add --wipe": "bu veriye artık hiçbir sunucunun ihtiyacı yoksa --wipe ekleyin",

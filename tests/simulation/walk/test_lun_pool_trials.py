@@ -256,16 +256,18 @@ def test_array_without_tas_gets_a_failover_by_trust_or_after_its_change():
     run_sequence(sequence)
 
 
-def test_node_that_comes_later_with_the_initiator_name_of_another_is_not_admitted():
+@pytest.mark.parametrize("fault", ["initiator", "problem"])
+def test_node_that_comes_later_with_a_taken_initiator_name_or_without_programs_is_not_admitted(fault):
     async def sequence(run):
         await run.do("cut_power", node="h3", seconds=7)
         await create(run)
         keys = (await state_of_lun(run))["keys"]
-        set_iscsi(run, "h3", initiator=link(run).initiator)
+        set_iscsi(run, "h3", **{fault: link(run).initiator if fault == "initiator" else "install multipath-tools"})
         run.cluster.node("h3").start()
         await run.do("wait", seconds=20)
         pool = shown(run, "lun")
-        assert "h3: the nodes h1, h3 have the same initiator name" in pool.problem
+        cause = "the nodes h1, h3 have the same initiator name" if fault == "initiator" else "install multipath-tools"
+        assert f"h3: {cause}" in pool.problem
         assert (pool.reached_by, link(run, "h3").attachment().gate != "open") == (["h1", "h2"], True)
         assert (await state_of_lun(run))["keys"] == keys
         set_iscsi(run, "h3")

@@ -213,7 +213,7 @@ def test_vm_that_two_hosts_bring_keeps_its_disk_and_none_is_retained(kind, order
     run_sequence(sequence)
 
 
-@both_kinds
+@pytest.mark.parametrize("kind", ["ceph", soak("nfs"), soak("lun")])
 def test_joining_host_brings_its_pool_and_reaches_those_of_the_cluster(kind):
     async def sequence(run):
         await create_pool(run, "ceph", name="ours", ceph_pool="ours")
@@ -263,3 +263,23 @@ def test_rehearsal_never_connects():
         assert await connections(run) == set()
 
     run_sequence(sequence, settles=False)
+
+
+def test_restored_center_changes_nothing_on_a_lun_before_its_claim():
+    async def sequence(run):
+        await create_pool(run, "lun")
+        await run.do("wait", seconds=6)
+        await create_vm(run, "lun")
+        backup, lun = back_up(run), run.cluster.node("h2").host.luns.link
+        await create_vm(run, "lun", "later")
+        hosts, before = lose_cluster(run), lun.read()
+        await bring_back(run, backup, hosts, "h1", "h2")
+        checked = await ask(run, "CheckPool", "lun")
+        assert (checked.fence, checked.lun.paths, shown(run, "lun").health) == ("untried", [], "unclaimed")
+        assert (lun.read().reservations, lun.read().notes) == (before.reservations, before.notes)
+        await ask(run, "ClaimPool", "lun")
+        await confirm(run)
+        assert [guests(run, run.find_vm(name).id) for name in ("db", "later")] == [["h2"], ["h2"]]
+        assert (shown(run, "lun").reached_by, lun.read().notes != before.notes) == (["h1", "h2"], True)
+
+    run_sequence(sequence)

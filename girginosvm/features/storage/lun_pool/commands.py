@@ -9,7 +9,6 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import Name, field
-from girginosvm.core.storage.lun import WWID_PATTERN
 from girginosvm.core.storage.shared import LunSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -21,11 +20,15 @@ from girginosvm.features.storage.shared_pool.records import FenceProof, find_sha
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-Wwid = Annotated[
-    str, field("WWID of the LUN.", pattern=WWID_PATTERN, pattern_help="letters, digits and _ . + -", max_length=64)
-]
+_Wwid = Annotated[str, field("WWID of the LUN.", min_length=1, max_length=64)]
 _WorkId = Annotated[str, field("ID of the work on the LUN.", min_length=1, max_length=64)]
 _Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
+
+
+def _is_known(tx: Tx, pool: str, node: str) -> bool:
+    """A report can arrive after the removal of its pool or node. A joining host is a member before it is a node."""
+    sql = "SELECT 1 FROM node WHERE id = ?1 UNION SELECT 1 FROM member WHERE id = ?1"
+    return bool(find_shared_pool(tx, pool) and tx.one(sql, (node,)))
 
 
 def awaited_nodes(db: Database, work: LunWork) -> list[str]:
@@ -72,7 +75,7 @@ def interrupted(wwid: str) -> Conflict:
 class BeginLunTrial(Command, frozen=True, kw_only=True):
     """No node registers at a LUN without a pool before this entry."""
 
-    wwid: Wwid
+    wwid: _Wwid
     work: _WorkId
     node: _Node
     name: Annotated[Name, field("Name of the new storage pool.")]
@@ -99,7 +102,7 @@ class BeginLunTrial(Command, frozen=True, kw_only=True):
 class EndLunWork(Command, frozen=True, kw_only=True):
     """A test is given up before anything is undone, so that no pool can come of it any more."""
 
-    wwid: Wwid
+    wwid: _Wwid
     work: _WorkId
     is_released: Annotated[bool, field("Nothing is left to undo.")] = False
 
@@ -155,9 +158,8 @@ class RecordInitiators(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        nodes.get_node(tx, self.node)
         tx.execute("DELETE FROM lun_initiator WHERE pool = ? AND node = ?", (self.pool, self.node))
-        if find_shared_pool(tx, self.pool) and not owner_of_initiator(tx, self.pool, self.names):
+        if _is_known(tx, self.pool, self.node) and not owner_of_initiator(tx, self.pool, self.names):
             for name in self.names:
                 tx.execute("INSERT OR IGNORE INTO lun_initiator VALUES (?, ?, ?)", (self.pool, name, self.node))
         return {"pool": self.pool}
@@ -186,11 +188,15 @@ class ReportLunPaths(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        nodes.get_node(tx, self.node)
-        if find_shared_pool(tx, self.pool):
+        if _is_known(tx, self.pool, self.node):
             values = (self.pool, self.node, *msgspec.structs.astuple(self.figures))
             tx.execute("INSERT OR REPLACE INTO lun_node VALUES (?, ?, ?, ?, ?, ?)", values)
         return {"pool": self.pool}
+
+
+def forget_former_node(tx: Tx, former: str, node: str) -> None:
+    """Free the initiator names of a host that returns as another node."""
+    tx.execute("DELETE FROM lun_initiator WHERE node = ?", (former,))
 
 
 def order_release(tx: Tx, pool: str) -> None:

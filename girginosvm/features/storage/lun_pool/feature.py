@@ -33,7 +33,9 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("lun_work", pool=Call(commands.order_release), node=Keep(), restore=Delete()),
-        Holding("lun_initiator", pool=Delete(), node=Delete(), restore=Delete()),
+        Holding(
+            "lun_initiator", pool=Delete(), node=Delete(), restore=Delete(), host_return=commands.forget_former_node
+        ),
         Holding("lun_node", pool=Delete(), node=Delete(), restore=Delete()),
     ),
     reconcilers=_reconcilers,

@@ -138,7 +138,10 @@ def require_written(paths: Sequence[PathTrial]) -> None:
         if path.result in ("refused", "failed")
     ]
     if causes:
+        hint = phrase(
+            "to register all paths of a node anew, move its VMs away, and run: girginosvm storage pool fence POOL NODE"
+        )
         is_refused = any(path.result == "refused" for path in paths)
-        raise HostError("pool-access-denied" if is_refused else "pool-unavailable", clauses(causes))
+        raise HostError("pool-unavailable", clauses(causes), hint=hint if is_refused else "")
     if not any(path.result == "written" for path in paths):
         raise HostError("pool-unavailable", phrase("all its paths are down"))

@@ -144,20 +144,20 @@ class LunTrial:
         Raises the problem of a node that cannot try: that says nothing about the fence.
         """
         fenced = await self.ask(fencer, "fence", subject=victim)
-        after, names = await self.ask(victim, "write"), {"node": self.nodes[victim], "other": self.nodes[fencer]}
+        after, node, other = await self.ask(victim, "write"), self.nodes[victim], self.nodes[fencer]
         if key in fenced.reservation.keys:
-            return _failed(phrase("{node} was still registered after {other} had fenced it", **names))
+            return _failed(phrase("{node} was still registered after {other} had fenced it", node=node, other=other))
         if key in after.reservation.keys:
-            return _failed(phrase("{node} was registered again after {other} had fenced it", **names))
+            return _failed(phrase("{node} was registered again after {other} had fenced it", node=node, other=other))
         if fenced.reservation.type != RESERVATION_TYPE:
-            return _failed(phrase("the reservation was gone after {other} had fenced {node}", **names))
+            return _failed(phrase("the reservation was gone after {other} had fenced {node}", node=node, other=other))
         if any(path.result == "written" for path in after.paths):
-            return _failed(phrase("{node} could still write after {other} had fenced it", **names))
+            return _failed(phrase("{node} could still write after {other} had fenced it", node=node, other=other))
         if {path.result for path in after.paths} - {"down"} != {"refused"}:
             raise interrupted(self.wwid)
         own = await self.ask(fencer, "write")
         if any(path.result == "refused" for path in own.paths):
-            return _failed(phrase("{other} could no longer write after it had fenced {node}", **names))
+            return _failed(phrase("{other} could no longer write after it had fenced {node}", node=node, other=other))
         return FenceProof(result="proved", took_ms=fenced.took_ms)
 
 

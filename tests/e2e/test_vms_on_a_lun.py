@@ -118,6 +118,7 @@ def test_vm_is_backed_up_restored_cloned_exported_and_imported(lab: LunLab) -> N
     as_it_is = "--disk-bus virtio --no-keep-interface-names"
     lab.cli(f"vm import {file} --name imported --pool san --memory 64 --network lab --mac auto {as_it_is}")
     assert [lab.found_at_boot(name) in last for name in ("restored", "copy", "imported")] == [True] * 3
+    lab.cli("vm migrate web --target h1")  # which has made that backup
     lab.cli(f"vm backup restore {running} --replace --yes")
     lab.cli("vm clone web earlier --no-start")
     assert before <= lab.found_at_boot("earlier") < last[1]

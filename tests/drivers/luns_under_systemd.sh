@@ -73,5 +73,6 @@ for _ in $(seq 600); do
     sleep 0.2
 done
 kill -9 $! || :
+rm -f /run/girginosvm/luns.sock
 { cat /run/systemd.log; dmesg | tail -20; } >&2
 cat /run/steps.log

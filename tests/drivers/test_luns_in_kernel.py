@@ -122,7 +122,7 @@ async def test_next_agent_waits_for_a_killed_command_whose_write_is_on_its_way(h
     array.delay_writes(120_000)
     creation = asyncio.create_task(hosts.a.create_volume(hosts.disk, MIB, NODE))
     await asyncio.to_thread(wait_until, array.waiting_writes, 30, "the write of lvcreate")
-    host.shell("kill -9 $(cat /proc/$(cat /run/luns.pid)/task/*/children)")  # as systemd does when the agent ends
+    host.shell("kill -9 $(pgrep --parent $(cat /run/luns.pid))")  # as systemd does when the agent ends
     host.restart_driver()
     await asyncio.gather(creation, return_exceptions=True)
     waiting = asyncio.create_task(hosts.a.wait_for_commands(hosts.wwid))

@@ -117,8 +117,10 @@ def error_middleware(
         except web.HTTPException as error:
             invalid = Invalid("request-invalid", phrase("{status} {reason}", status=error.status, reason=error.reason))
             response = respond(request, invalid)
-        except (ConnectionError, asyncio.CancelledError):
-            raise
+        except (ConnectionError, asyncio.CancelledError) as error:
+            if not _awaits_answer(request):
+                raise
+            response = respond(request, _internal_error(request, error, log))
         except Exception as error:
             response = respond(request, _internal_error(request, error, log))
         if not response.prepared:
@@ -129,7 +131,16 @@ def error_middleware(
     return handle_errors
 
 
-def _internal_error(request: web.Request, error: Exception, log: Logger) -> Problem:
+def _awaits_answer(request: web.Request) -> bool:
+    """Return whether the client is still there, has got nothing yet, and its request is not being cancelled.
+
+    A lost connection or a cancellation then belongs to other work, and aiohttp would close without an answer."""
+    task, transport = asyncio.current_task(), request.transport
+    is_connected = transport is not None and not transport.is_closing()
+    return is_connected and not request.writer.output_size and not (task and task.cancelling())
+
+
+def _internal_error(request: web.Request, error: BaseException, log: Logger) -> Problem:
     """Log an unexpected exception and return a problem with its reference number."""
     reference = secrets.token_hex(4)
     stack = "".join(traceback.format_exception(error))[-4000:]

@@ -1,5 +1,6 @@
 """The conventions of all routes, tested over TLS."""
 
+import asyncio
 import base64
 import hashlib
 import json
@@ -231,6 +232,17 @@ async def test_internal_error_details_are_only_logged(server: SampleServer):
     line = json.loads(server.log_output.getvalue().splitlines()[-1])
     assert line["reference"] in body["detail"]
     assert "canary-secret" in line["stack"]
+
+
+@pytest.mark.parametrize("error", [ConnectionResetError, asyncio.CancelledError])
+async def test_lost_connection_or_cancellation_of_other_work_is_answered_and_logged(server, monkeypatch, error):
+    async def fail(*_, **__):
+        raise error
+
+    monkeypatch.setattr(server.backend, "query", fail)
+    status, body, _ = await server.request("GET", "/v1/toys/car")
+    assert (status, body["code"]) == (500, "internal-error")
+    assert error.__name__ in json.loads(server.log_output.getvalue().splitlines()[-1])["stack"]
 
 
 async def test_help_page_is_rendered_safely(server: SampleServer):

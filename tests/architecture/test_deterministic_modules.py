@@ -72,6 +72,7 @@ SINGLE_NODE_FILES = (
     "ldapsearch.py",
     "load_watcher.py",
     "local_pools.py",
+    "pool_encryption/unlocking.py",
     "log_lines.py",
     "loss_reports.py",
     "mail.py",

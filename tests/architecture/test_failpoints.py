@@ -191,6 +191,7 @@ REASONS = {
     "oidc.identify": "redeems a code at an identity provider; after a crash the user signs in again",
     "self._first_password_path.unlink": "deletes an invalid password; the next start tries again",
     "ImageReconciler(context).remove_leftovers": "a driver method, which has failpoints",
+    "unlock_at_start": "a driver method, which has failpoints",
     "identify_pools": "a driver method, which has failpoints",
     "remember_reported_kvm": "creates one empty file, which the next start would create as well",
     "kvm_status": "a driver method, which has failpoints",

@@ -55,6 +55,7 @@ maintenance_node maintenance_told member member_gone member_successor member_tru
 module_key network node node_domain node_overcommit node_place node_release node_tag offer operation package_check
 passkey passkey_challenge passkey_verified
 pin placement_check placement_match_any placement_node placement_rule plan plan_content pool pool_orphan
+pool_encryption pool_key
 pool_overcommit pool_unknown_client port_offer portal portal_acme portal_certificate processor_default project quota
 rack recovered_disk recovery_code rehearsal released_address replacement_policy replication_address repository_schedule
 request reservation reserve_policy restore_test restore_test_status safeguard safeguard_default second_factor

@@ -125,6 +125,7 @@ def test_host_that_joins_with_a_locked_pool_brings_its_key(start_node: StartNode
 
 
 def test_new_installation_gets_its_pool_back_after_the_cluster_key_was_replaced(start_node: StartNode) -> None:
+    """Fails if the new node does not report the pool as locked, or cannot unlock it."""
     center, nodes = start_node("n1").ready(), {name: start_node(name) for name in ("n2", "n3")}
     for name, node in nodes.items():
         join(node.ready(), center, name)
@@ -146,7 +147,7 @@ def test_backup_of_the_center_opens_the_pool_of_a_single_node_that_was_installed
     create_pool_with_vm(old, "n1", tmp_path)
     key, archive = recovery_key(old), shutil.copy(back_up(old), tmp_path)
     volumes, new = host_of(old).section("volumes"), install_again(start_node, old, "new")
-    restore(new, Path(archive), recovery_key=key)
+    restore(new, Path(archive), key=key)
     wait_for_state(new, "new", "missing", "pool-locked")
     done(new, "/v1/pools/safe/unlock", node="new")
     wait_for_state(new, "new", "file")
@@ -162,6 +163,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 @pytest.mark.parametrize("point", _REPAIR_FAILPOINTS)
 def test_pool_is_unlocked_although_the_agent_is_killed(node: Node, point: str) -> None:
+    """Fails if the operation does not succeed, or the host has no key afterwards."""
     boot_without_key(node)
     wait_for_state(node, "n1", "missing", "pool-locked")
     with killed_at(node, point):
@@ -171,9 +173,11 @@ def test_pool_is_unlocked_although_the_agent_is_killed(node: Node, point: str) -
 
 @pytest.mark.parametrize("point", _KEY_FAILPOINTS)
 def test_disks_get_the_key_of_the_cluster_although_the_agent_is_killed(node: Node, point: str) -> None:
+    """Fails if the second slot does not get the key of this cluster."""
     slots = host_of(node).section("luks")["FAKE0002"]["slots"]
     FakePoolDisks(host_of(node)).luks.change("FAKE0002", slots=[slots[0], "of a former cluster"])
+    kills = len(node.killed)
     with killed_at(node, point):
         node.kill("agent")
-        node.wait_until(lambda: len(node.killed) and not (node.root / "fuse").exists(), "the kill")
+    node.wait_until(lambda: len(node.killed) == kills + 2, f"the kill at {point}")
     node.wait_until(lambda: host_of(node).section("luks")["FAKE0002"]["slots"] == slots, "the key of the cluster")

@@ -112,7 +112,7 @@ def erase_keys(tx: Tx, removed: Pool) -> dict[str, str]:
     if not (node_ids := encrypted.nodes_of(tx, name)):
         encryption.forget_disks(tx, name, "")
         return {"keys": "erased"}
-    for earlier in tx.column("SELECT DISTINCT pool FROM pool_disk_work WHERE name = ? ORDER BY pool", (name,)):
+    for earlier in tx.column("SELECT pool FROM pool_disk_work WHERE name = ? ORDER BY node", (name,)):
         reason = phrase("the storage pool was removed")
         operations.overtake(tx, earlier, reason.text, reason)
     tx.execute("DELETE FROM pool_disk_work WHERE name = ?", (name,))

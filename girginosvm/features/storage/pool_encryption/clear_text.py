@@ -28,7 +28,6 @@ MEMORY: Final = phrase("saved memory")
 EXPORT: Final = phrase("an export")
 IMAGE: Final = phrase("an image")
 _RETAINED: Final = phrase("a snapshot of a former disk")
-_POOLS: Final = "SELECT * FROM pool WHERE id IN (SELECT pool FROM vm_disk WHERE vm = ?) ORDER BY name"
 # The pools and nodes that have each kind of data of a VM. An empty pool stands for the system disk.
 _PLACES: Final = (
     (DISK, "SELECT pool, node FROM vm_disk JOIN vm ON vm.id = vm WHERE vm = ?1 AND pool <> ''"),
@@ -59,10 +58,14 @@ class VmEncryption(msgspec.Struct, frozen=True, kw_only=True):
     clear_text_said: list[Message]
 
 
+def _pools_of(db: Database, vm: str) -> list[Pool]:
+    return db.load(Pool, "SELECT * FROM pool WHERE id IN (SELECT pool FROM vm_disk WHERE vm = ?) ORDER BY id", (vm,))
+
+
 def encrypted_pool_of(db: Database, vm: str) -> Pool | None:
     """Return a pool that has a disk of the VM, and is encrypted on the VM's node."""
     node = db.value("SELECT node FROM vm WHERE id = ?", (vm,))
-    return next((pool for pool in db.load(Pool, _POOLS, (vm,)) if is_encrypted(db, pool, node)), None)
+    return next((pool for pool in _pools_of(db, vm) if is_encrypted(db, pool, node)), None)
 
 
 def in_clear_text(db: Database, what: Message, pools: Iterable[str], node: str) -> list[Message]:
@@ -90,7 +93,7 @@ def note_copy(tx: Tx, vm: str, what: Message, pools: Iterable[str] = ("",), node
 @since(level=5)
 def note_standby_copy(tx: Tx, vm: str, node: str) -> None:
     """The same for the copy of a VM's disks that a node gets in the same pools."""
-    note_copy(tx, vm, STANDBY_COPY, (pool.id for pool in tx.load(Pool, _POOLS, (vm,))), node)
+    note_copy(tx, vm, STANDBY_COPY, (pool.id for pool in _pools_of(tx, vm)), node)
 
 
 def restore_remarks(db: Database, pools: Iterable[Pool], node: str, *, was_encrypted: bool) -> list[Message]:

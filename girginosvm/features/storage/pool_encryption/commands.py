@@ -53,7 +53,7 @@ class UnlockPool(Command, frozen=True, kw_only=True):
             )
             raise Conflict("node-unheard", detail)
         replaced = phrase("replaced by a newer request: {kind}", kind="pool.unlock")
-        _cancel(tx, "pool = ? AND node = ?", (pool.id, node.id), replaced)
+        _cancel(tx, replaced, pool=pool.id, node=node.id)
         subject = tx.new_id()  # that of the pool would end the work on its disks
         tx.insert("pool_unlock", id=subject, pool=pool.id, node=node.id)
         operation = operations.start(
@@ -63,20 +63,22 @@ class UnlockPool(Command, frozen=True, kw_only=True):
         return {"pool": pool.id, "node": node.name, "operation": operation}
 
 
-def _cancel(tx: Tx, condition: str, values: tuple[str, ...], reason: Message) -> None:
-    for subject in tx.column(f"SELECT id FROM pool_unlock WHERE {condition} ORDER BY id", values):
+def _cancel(tx: Tx, reason: Message, *, pool: str = "", node: str = "") -> None:
+    for subject in tx.column(
+        "SELECT id FROM pool_unlock WHERE ? IN ('', pool) AND ? IN ('', node) ORDER BY id", (pool, node)
+    ):
         operations.overtake(tx, subject, reason.text, reason)
         tx.execute("DELETE FROM pool_unlock WHERE id = ?", (subject,))
 
 
 def cancel_for_pool(tx: Tx, pool: str) -> None:
     """Withdraw the requests for a pool that is being removed."""
-    _cancel(tx, "pool = ?", (pool,), phrase("the storage pool was removed"))
+    _cancel(tx, phrase("the storage pool was removed"), pool=pool)
 
 
 def cancel_for_node(tx: Tx, node: str) -> None:
     """Withdraw the requests for a node that is being removed."""
-    _cancel(tx, "node = ?", (node,), phrase("its node was removed from the cluster"))
+    _cancel(tx, phrase("its node was removed from the cluster"), node=node)
 
 
 @action(

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from functools import partial
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.storage.pool_disks import name_at
 from girginosvm.core.storage.pool_keys import ClusterKeys, Encryption, key_id, new_key
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool_disks.records import user_of_group
@@ -48,6 +50,16 @@ async def unlock_at_start(context: NodeContext) -> None:
             for name in await encrypted_pools(context):
                 with contextlib.suppress(HostError):  # the reconciler reports it
                     await unlock(context, name)
+
+
+async def require_unlocked(context: NodeContext, disk: str) -> None:
+    """Raise HostError ``pool-locked`` if that is why a disk cannot be found."""
+    if name_at(disk):
+        try:
+            await context.host.volumes.observe(os.path.dirname(disk), ())
+        except HostError as error:
+            if error.code == "pool-locked":
+                raise
 
 
 def find_news(reader: Reader, name: str, node: str, state: Encryption) -> ReportPoolEncryption | None:

@@ -34,6 +34,7 @@ from girginosvm.features.replication.firmware import uefi_transfer as uefi
 from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image import service as images
+from girginosvm.features.storage.pool_encryption.unlocking import require_unlocked
 from girginosvm.features.vm.passthrough.own_host import checked_devices
 from girginosvm.features.vm.repair.root_password_service import split_password
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredVm
@@ -71,6 +72,7 @@ class StepExecutor:
             await self._create_volume(step.disk)
             return
         if isinstance(step, plans.VolumeMissing):
+            await require_unlocked(self._context, step.path)
             detail = phrase(
                 "the disk {path} is missing, or its storage pool is not mounted; the VM cannot start until it is back",
                 path=step.path,

@@ -169,8 +169,14 @@ async def test_question_and_fence_go_on_when_a_path_has_just_failed(hosts):
         await asyncio.to_thread(hosts.keep_paths, 2)
 
 
+def restart_array(lab, *, has_tas):
+    lab.array.report_aborts(has_tas)
+    for host in lab.hosts:
+        host.shell("for path in /dev/sd?; do until sg_turs $path; do sleep 0.2; done; done")
+
+
 async def test_abilities_show_the_bit_tas_and_a_key_of_multipathd(hosts):
-    hosts.lab.array.report_aborts(False)
+    restart_array(hosts.lab, has_tas=False)
     hosts.host.shell(
         "sed -i.old 's/^defaults {/&\\nreservation_key 0xabc/' /etc/multipath.conf; multipathd reconfigure"
     )
@@ -180,7 +186,7 @@ async def test_abilities_show_the_bit_tas_and_a_key_of_multipathd(hosts):
         )
         found = await hosts.a.abilities(hosts.wwid)
     finally:
-        hosts.lab.array.report_aborts(True)
+        restart_array(hosts.lab, has_tas=True)
         hosts.host.shell("mv /etc/multipath.conf.old /etc/multipath.conf; multipathd reconfigure")
     assert (found.reports_aborts, found.is_registered_by_multipath) == (False, True)
 

@@ -77,9 +77,13 @@ class Array(UserModeHost):
         return int(self.run("dmsetup", "status", device).stdout.split()[4])
 
     def report_aborts(self, has_tas: bool) -> None:
-        """Set the bit TAS: whether the array answers the commands that another host has aborted."""
+        """Set the bit TAS: whether the array answers the commands that another host has aborted.
+
+        LIO changes it only for a LUN that it does not serve, so the array restarts.
+        """
         self._has_tas = has_tas
-        self.shell(f"echo {has_tas:d} >{_TARGET_DEVICE}/attrib/emulate_tas")
+        self.power_off()
+        self.start()
 
     def grow(self, size_gib: int) -> None:
         """Enlarge the LUN to this size. A host sees that after its ``rescan``."""

@@ -57,7 +57,7 @@ def test_lun_is_listed_wiped_checked_and_released(start_node):
         cli(first, "storage pool set san", option)
         assert first.call("GET", "/v1/pools/san")["shared"]["trust_abort"] is is_trusted
     assert first.request("GET", "/v1/host/lun-step?step=x")[0] == 403
-    cli(first, "storage pool delete san --yes")
+    cli(first, "storage pool delete san")
     wait_until_released(first)
 
 

@@ -7,8 +7,11 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.storage.lun_pool.creation import add_lun_pool
 from girginosvm.features.storage.lun_pool.records import all_work
 from girginosvm.features.storage.lun_pool.steps import Step, do_step
+from girginosvm.features.storage.lun_pool.trial import LunTrial
+from girginosvm.features.storage.pool.commands import AddPool, ForgetDisk
 from girginosvm.hypervisor.fake.lun.link import SECOND_WWID, WWID
 from tests.simulation.walk.pool_requests import ask, connections, create_pool, create_vm, recover, refusal, shown
 from tests.simulation.walk.sequences import run_sequence, step
@@ -327,3 +330,77 @@ def test_pool_of_another_cluster_is_only_read_until_its_claim_and_its_disks_beco
         assert shown(run, "lun").health == "unclaimed"
 
     run_sequence(sequence, settles=False)
+
+
+def test_host_that_registers_during_the_test_keeps_its_key_and_the_data(monkeypatch):
+    async def sequence(run):
+        luns, original = host(run).luns, host(run).luns.reset
+
+        async def register_another_host(wwid):
+            await original(wwid)
+            await host(run, "h2").luns.register(wwid, OTHER_KEY)
+
+        link(run).change(data="xfs")
+        monkeypatch.setattr(luns, "reset", register_another_host)
+        await refusal(create(run, wipe=True))
+        await run.do("wait", seconds=10)
+        assert (OTHER_KEY in (await state_of_lun(run))["keys"], link(run).read().data) == (True, "xfs")
+        assert all_work(run.cluster.engine.reader) == []
+
+    run_sequence(sequence)
+
+
+def test_passed_test_whose_pool_is_never_stored_is_undone():
+    async def sequence(run):
+        command = await add_lun_pool(run.cluster.node("h1").context, AddPool(name="lun", lun=WWID))
+        assert link(run).read().group is not None
+        await run.do("wait", seconds=45)
+        await assert_untouched(run)
+        assert (await refusal(run.cluster.node("h1").propose(command))).code == "pool-changed"
+
+    run_sequence(sequence)
+
+
+def test_orphan_outlives_its_deleted_pool_and_a_failed_test():
+    async def sequence(run):
+        await create(run)
+        disk = await create_vm(run, "lun")
+        await step(run, "DestroyVm", vm="db", force=True)
+        run.cluster.engine.run(ForgetDisk(disk=run.cluster.list("ListDisks")[0].id))
+        assert await run.do("RemovePool", pool="lun") == ""
+        await run.do("wait", seconds=20)
+        link(run).change(ignores_reservation=True)
+        assert (await refusal(create(run))).code == "pool-fence-failed"
+        left = await state_of_lun(run)
+        assert (left["keys"], left["notes"], list(left["group"].volumes)) == ((), {}, [disk])
+        link(run).change(ignores_reservation=False)
+        await create(run)
+        await run.do("wait", seconds=130)
+        assert [each.path for each in shown(run, "lun").shared.orphans] == [disk]
+
+    run_sequence(sequence, settles=False)
+
+
+def test_victim_stays_fenced_for_a_slow_test_and_returns_when_the_testing_node_dies(monkeypatch):
+    async def sequence(run):
+        await create(run)
+        luns, original = host(run).luns, host(run).luns.reset
+
+        async def slow_reset(wwid):
+            await original(wwid)
+            await asyncio.sleep(20)
+
+        monkeypatch.setattr(luns, "reset", slow_reset)
+        assert (await ask(run, "CheckPool", "lun")).fence == "proved"
+        check = asyncio.create_task(ask(run, "CheckPool", "lun"))
+        await asyncio.sleep(10)
+        monkeypatch.setattr(LunTrial, "gather", lambda *_, **__: asyncio.Event().wait())  # no step follows
+        await asyncio.sleep(20)
+        assert "h3" not in shown(run, "lun").reached_by
+        await asyncio.sleep(150)
+        assert (shown(run, "lun").reached_by, shown(run, "lun").shared.fence) == (["h1", "h2", "h3"], "proved")
+        monkeypatch.undo()
+        check.cancel()
+        await asyncio.wait([check])
+
+    run_sequence(sequence, node_count=3)

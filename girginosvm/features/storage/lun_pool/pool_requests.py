@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, HostError, Invalid
+from girginosvm.core.errors import Conflict, HostError, Invalid, Problem
 from girginosvm.core.storage.shared import LunSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -155,7 +155,7 @@ async def claim_pool(context: NodeContext, pool: SharedPool, settings: LunSettin
 async def size_of_orphan(context: NodeContext, pool: SharedPool, settings: LunSettings, path: str) -> int | None:
     """Return the size of a volume in a claimed pool, or None. The claim has fenced the hosts that no row names."""
     trial = LunTrial(context, pool.name, settings.wwid, await present_nodes(context))
-    failures = {}
+    failures: dict[str, Problem] = {}
     for node in trial.nodes:
         answers, failure = await trial.gather("measure", (node,), subject=path)
         if answers:

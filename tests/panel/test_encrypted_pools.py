@@ -70,6 +70,7 @@ def test_pool_is_encrypted_marks_its_vms_and_is_unlocked_after_a_new_tpm(chromiu
             node.wait_for("/v1/pools/safe", lambda pool: pool["nodes"][0]["problem_code"] == "pool-locked")
             panel.go(address)
             panel.look("locked", "The pool is locked on n1.", "n1 üzerinde kilitli")
+            panel.look("cause", "the TPM does not release", "Düğümlere göre")
             expect(page.get_by_role("button", name="Accept the new disk")).to_have_count(0)
             panel.press("Unlock on n1…", "Kilidi aç: n1…")
             panel.look_at_dialog("unlock", "No data is changed", "Veriler değişmez")

@@ -824,8 +824,6 @@ export default {
   "done.pool.release": "The disks of {name} are empty again.",
   "op.pool.fence": "Fence a node in storage pool {name}",
   "op.pool.connect": "Connect storage pool {name}",
-  "op.pool.fence": "Fence a node in {name}",
-  "done.pool.fence": "The node is fenced in storage pool {name}.",
   "op.pool.unlock": "Unlock storage pool {name}",
   "done.pool.unlock": "Storage pool {name} is unlocked.",
   "palette.luns": "LUNs of the nodes",

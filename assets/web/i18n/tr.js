@@ -824,8 +824,6 @@ export default {
   "done.pool.release": "{name} havuzunun diskleri yeniden boş.",
   "op.pool.fence": "Depolama havuzunda düğüme fencing uygulama: {name}",
   "op.pool.connect": "Depolama havuzuna bağlanma: {name}",
-  "op.pool.fence": "Düğüme fencing uygulama: {name}",
-  "done.pool.fence": "{name} depolama havuzunda düğüme fencing uygulandı.",
   "op.pool.unlock": "Depolama havuzunun kilidini açma: {name}",
   "done.pool.unlock": "{name} depolama havuzunun kilidi açıldı.",
   "palette.luns": "Düğümlerin LUN'ları",

@@ -111,7 +111,7 @@ export function removeSecurityGroup(group, onDone) {
 export function removePool(pool, onDone) {
   const { shared, encrypted } = pool;
   const place = shared?.nfs || shared?.lun || shared?.ceph_pool || pool.path;
-  const erasure = encrypted ? "encrypted.rm" : shared?.lun ? "lun.rm" : "";
+  const erasure = encrypted ? "encrypted.rm" : shared?.lun && shared.claimed ? "lun.rm" : "";
   confirmRemoval({
     row: pool,
     key: "pool.rm",

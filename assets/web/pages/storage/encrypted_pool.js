@@ -20,7 +20,7 @@ export const encryptionFact = (pool) => fact(t("fact.encryption"), pool.encrypte
 
 /** A note for the nodes on which it is locked, and one for those on which it will be. */
 export function lockNotes({ nodes }) {
-  const names = (isMeant) => nodes.filter(isMeant).map((share) => share.node).join(", ");
+  const names = (isMeant) => nodes.filter((share) => share.heard !== false && isMeant(share)).map((share) => share.node).join(", ");
   const [locked, keyless] = [names(isLocked), names((share) => needsUnlock(share) && !share.problem)];
   return [
     locked && statusNote("fault", t("encrypted.locked", { nodes: locked }), t("encrypted.locked.say")),

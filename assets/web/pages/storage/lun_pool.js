@@ -73,7 +73,7 @@ async function showReport(answer) {
         fact("TAS", lun.reports_aborts ? "1" : "0", isFailoverManual(lun) && t("lun.manual")),
         fact(t("lun.report.registrations"), number(lun.registrations)),
       ),
-      section(t("lun.report.paths"), lun.paths.map(pathLine), t("lun.report.no-paths")),
+      padded(section(t("lun.report.paths"), lun.paths.map(pathLine), t("lun.report.no-paths"))),
     ],
     [smallButton(t("lun.report.save"), save, { class: "btn" }), closeButton],
     { wide: "with-form" },

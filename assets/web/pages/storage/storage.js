@@ -105,8 +105,10 @@ const overcommitButton = (pool) =>
 /** A node's share of a pool. A disk has to fit on one node. */
 function nodeShare(pool, share) {
   const node = h("a", { class: "strong", href: to("nodes", share.node) }, share.node);
-  if (isLocked(share))
-    return h("li", {}, node, h("span", { class: "muted grow" }, t("encrypted.locked.here")), unlockButton(pool, share.node));
+  if (isLocked(share)) {
+    const why = share.heard === false ? t("state.was", { state: causeText(share.problem) }) : causeText(share.problem);
+    return h("li", {}, node, h("span", { class: "muted grow" }, why), unlockButton(pool, share.node));
+  }
   if (share.problem_code === "pool-unavailable")
     return h("li", {}, node, h("span", { class: "muted grow" }, t("pool.away")), acceptButton(pool, share.node));
   if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, causeText(share.problem)));

@@ -55,5 +55,7 @@ for path in 1 2; do
             ln -s "$group/lun/lun_$number" "$group/acls/$initiator/lun_$number/disk"
         done
     done
+    # A reset waits for the commands of a dead host until the array gives that host up, by default for up to 45 s.
+    for limit in "$group"/acls/*/attrib/nopin_{,response_}timeout; do echo 5 >"$limit"; done
     echo 1 >$group/enable
 done

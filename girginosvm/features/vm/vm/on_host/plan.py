@@ -287,13 +287,13 @@ def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     """Return the steps that create the disks and the seed of a VM.
 
     If a VM was ready before and a disk is missing now (its pool is not mounted, or the file was deleted), the VM cannot
-    start, but it can always be stopped.
+    start, but it can always be stopped. During a fence a pool may not answer, so no disk counts as missing then.
     """
     missing = [disk for disk in desired.volumes if disk.path not in observed.volumes]
     steps: list[Step] = []
     if not desired.reported_generation:
         steps += [EnsureVolume(disk) for disk in missing]
-    elif desired.power == "on" and not has_guest(observed.domain):
+    elif desired.power == "on" and not has_guest(observed.domain) and not desired.awaits_fence:
         steps += [VolumeMissing(disk.path) for disk in missing]
     if not observed.seed_written:
         steps.append(EnsureSeed())

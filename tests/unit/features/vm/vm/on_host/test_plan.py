@@ -174,6 +174,14 @@ def test_missing_disk_is_reported_and_never_replaced() -> None:
     assert kinds(plan(desired(reported_generation=0), without_disk)) == [EnsureVolume, Start, Done]
 
 
+def test_vm_that_waits_for_a_fence_does_not_miss_a_disk_that_cannot_be_listed() -> None:
+    """An array may answer nothing during a fence. The pause after a failure would then delay the start."""
+    silent_pool = observed(volumes=frozenset(), unreadable=frozenset({"/pool"}))
+    steps = plan(desired(reported_generation=1, awaits_fence=True), silent_pool)
+    assert VolumeMissing not in kinds(steps)
+    assert steps[-1] == Wait(message("step.fence"))
+
+
 def test_vm_with_missing_disk_can_be_stopped() -> None:
     without_disk = observed(volumes=frozenset(), domain=domain(generation=2))
     off = desired(power="off", stop_mode="force", generation=2, reported_generation=1)

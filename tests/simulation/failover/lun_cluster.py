@@ -194,6 +194,18 @@ class LunCluster(SharedCluster):
             if not lun.group or not lun.group.volumes.keys() >= set(disks):
                 self._break_promise("the volume of a VM has vanished")
             self._check_disk(vm, contents.get(disks[0], ""))
+        self.check_rows(write)
+
+    def check_rows(self, write):
+        """A write lands only while the log has the turn or the volume for its host, even if it does no harm."""
+        if write.is_of_earlier_boot:  # a host boots at once here, so a write can outlast that
+            return
+        node = next(node for node in self.nodes if node.shared_pools.address == write.host)
+        if write.kind == "metadata" and self.value("SELECT node FROM lun_turn") != node.id:
+            self._break_promise(f"n{node.id[0]} changes the metadata without the turn")
+        sql = "SELECT 1 FROM lun_volume WHERE node = ? AND path = ?"
+        if write.kind in ("write", "fill") and not self.value(sql, node.id, write.name):
+            self._break_promise(f"n{node.id[0]} writes to a volume without its row")
 
     def _run_guests(self):
         super()._run_guests()

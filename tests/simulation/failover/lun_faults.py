@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from girginosvm.features.replication.lun_access.fence_commands import FenceNode
 from tests.simulation.failover.test_shared_sequences import faults as faults_of_shared_pools
+from tests.simulation.failover.test_shared_sequences import send
 
 _OF_CEPH = ("monitors-down", "guest-connection-dead", "hours-pass")
+WIDEST_GAPS = ("fenced-by-hand", "hangs-and-is-fenced", "stalled-calls", "late-commands", "all-paths", "false-alarm")
 _CALLS = (
     *("register", "wait_for_commands", "read_notes", "close_gate", "open_gate", "deactivate", "activate"),
     *("preempt", "reset", "read_reservation", "create_volume", "fill", "finish_volume", "remove_volume"),
@@ -35,6 +38,14 @@ def _delay_commands(node):
     _link(node).change_host(late_s={kind: random.choice((2, 8, 40)) for kind in kinds})
 
 
+def _hang_and_be_fenced(node):
+    node.agent_hangs = True
+    send(node.cluster, FenceNode(pool=node.cluster.pool, node=node.id))
+    for other in node.cluster.nodes:
+        if other is not node:
+            other.accuse(node)
+
+
 def faults(cluster, vm):
     """Return the faults by name. An array that forgets its reservation is not among them: that breaks the promise."""
     random = cluster.random
@@ -45,6 +56,8 @@ def faults(cluster, vm):
         "new-login": lambda node: _link(node).log_in_again(random.choice((0, 1))),
         "array-power": _lose_array_power,
         "lun-full": lambda node: _link(node).change(is_full=True),
+        "fenced-by-hand": lambda node: send(cluster, FenceNode(pool=cluster.pool, node=node.id)),
+        "hangs-and-is-fenced": _hang_and_be_fenced,
         "stalled-calls": _stall_calls,
         "late-commands": _delay_commands,
     }

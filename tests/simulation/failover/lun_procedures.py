@@ -13,7 +13,6 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import NODE_FAULTS
 from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.lun_cluster import simulate
-from tests.simulation.failover.shared_cluster import SPARE
 
 _AWAY_S = 45  # longer than each time limit of a driver or of a proposal
 
@@ -75,7 +74,7 @@ async def _admit(cluster, vm):
 
 
 async def _migrate(cluster, vm):
-    cluster.run(MigrateVm(vm=vm, target=SPARE))
+    cluster.run(MigrateVm(vm=vm, target=cluster.second.id))
 
 
 async def _grow(cluster, vm):

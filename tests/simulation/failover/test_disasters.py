@@ -9,6 +9,7 @@ import os
 
 import pytest
 
+from girginosvm.core.storage.shared import NFS_DIRECTORY
 from girginosvm.features.administration.batch.restores import RestoreVms
 from girginosvm.features.backup.recovery.commands import RecoverVm
 from girginosvm.features.cluster.membership.removal import RemoveMember
@@ -102,7 +103,7 @@ async def switch_off_lost_targets(cluster, vm):
     the disks locked, so the administrator switches its host off. Fails if the cluster does not name the locks."""
     guests = {node: node.state.section("domains").get(vm, {}) for node in cluster.lost}
     paused = [node for node, guest in guests.items() if node.is_on and guest.get("power") == "paused"]
-    if paused and not cluster.pool_path.startswith("rbd:"):
+    if paused and cluster.pool_path.startswith(NFS_DIRECTORY):
         sql = "SELECT 1 FROM disk_client WHERE problem GLOB '*has the disks locked*'"
         await cluster.wait_until(lambda: cluster.value(sql) or cluster.node_of(vm).domain(vm))
         for node in paused:

@@ -16,6 +16,7 @@ from girginosvm.hypervisor.fake.lun.reservations import Nexus
 from tests.simulation.failover.disasters import DisasterCluster
 from tests.simulation.failover.lun_cluster import LunCluster, simulate, simulate_cluster
 from tests.simulation.failover.storage_faults import claim_again
+from tests.simulation.failover.test_disasters import FIRST_SEED, SEEDS, meet_disaster
 from tests.support.node_records import add_node
 
 STRANGER, ITS_KEY = Nexus("iqn.2027-01.test.fake:stranger", 0, 1), f"0x{1:016x}"
@@ -23,6 +24,16 @@ STRANGER, ITS_KEY = Nexus("iqn.2027-01.test.fake:stranger", 0, 1), f"0x{1:016x}"
 
 class LostLunCluster(DisasterCluster, LunCluster):
     """The cluster of ``DisasterCluster`` on a LUN."""
+
+    def try_claim(self):
+        """The claim of a LUN is never refused for an old host: it fences all of them."""
+        revision = self.value("SELECT revision FROM shared_pool")
+        self.run(StorePoolClaim(pool=self.pool, revision=revision), self.members[0].id)
+        return True
+
+    def check_rows(self, write):
+        if write.host not in {node.shared_pools.address for node in self.lost}:  # those follow the old log
+            super().check_rows(write)
 
 
 @pytest.mark.parametrize("old_agents", ["work", "hang"])
@@ -42,9 +53,7 @@ def test_claim_fences_all_old_hosts_and_no_node_is_admitted_before_it(way, old_a
         assert cluster.lun.read().reservations.all_keys() == keys
         assert (cluster.guests(vm), cluster.host_of(own).devices) == ([], {})
 
-        cluster.run(
-            StorePoolClaim(pool=cluster.pool, revision=cluster.value("SELECT revision FROM shared_pool")), own.id
-        )
+        cluster.try_claim()
         await cluster.wait_until(lambda: cluster.value("SELECT 1 FROM listed_pool") and cluster.is_admitted(own), 60)
         await cluster.run_for(6)
         cluster.run(RestoreVms(start=True) if way == "restore" else RecoverVm(vm=vm), own.id)
@@ -83,3 +92,15 @@ def test_no_node_registers_at_a_lun_that_a_second_cluster_has_claimed():
         assert cluster.boots(vm) == 2, "the other cluster may have changed the disk"
 
     simulate(scenario, prepared=False)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
+def test_vm_outlasts_its_cluster_in_the_midst_of_random_faults(seed):
+    """Fails if two guests write, if a write is lost, or if the VM does not run again with its disk."""
+
+    async def scenario(cluster):
+        cluster.lun.change(write_s=cluster.random.choice((0, 1, 4)))
+        await meet_disaster(cluster, "lun")
+
+    simulate_cluster(scenario, seed, LostLunCluster)

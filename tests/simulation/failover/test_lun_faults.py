@@ -164,6 +164,7 @@ def test_all_nodes_close_their_gates_and_are_admitted_again_when_the_array_forge
         await writes_again(cluster, vm, cluster.first)
         await cluster.wait_until(lambda: len(cluster.lun.read().reservations.registrations) == 6, 10)
         assert cluster.lun.read().reservations.type == 7
+        assert cluster.value("SELECT count(*) FROM event WHERE kind = 'pool.reservation-lost'") == 1
 
     simulate(scenario)
 
@@ -298,6 +299,7 @@ def test_vm_on_an_array_that_does_not_report_aborts_is_recovered_only_by_hand():
         cluster.cut(cluster.first, "raft", "peers")
         await cluster.run_for(25)
         assert cluster.guests(vm) == [cluster.first]
+        cluster.first.reaches_guest_network = False  # the VM has no lease, so the administrator sees to that
         cluster.run(RecoverVm(vm=vm))
         assert cluster.node_of(vm) is not cluster.first
         await cluster.wait_for_service(vm, cluster.node_of(vm), 30)

@@ -10,7 +10,7 @@ import pytest
 from girginosvm.features.vm.hardware.disks import AddDisk, GrowDisk
 from girginosvm.features.vm.vm.power import StartVm
 from tests.simulation.failover.lun_cluster import simulate
-from tests.simulation.failover.lun_faults import faults
+from tests.simulation.failover.lun_faults import WIDEST_GAPS, faults
 from tests.simulation.failover.test_shared_sequences import changes, repair_some, send
 
 FIRST_SEED = int(os.environ.get("FIRST", "1"))
@@ -29,6 +29,7 @@ def changes_of_disks(cluster, vm):
 async def cause_random_faults(cluster, vm):
     random, other = cluster.random, await cluster.create_vm("other", prepared=False)
     all_faults = faults(cluster, vm)
+    weights = [4 if name in WIDEST_GAPS else 1 for name in all_faults]
     all_changes = {
         f"{name} {which}": (weight, action, each)
         for which, each in (("web", vm), ("other", other))
@@ -46,7 +47,10 @@ async def cause_random_faults(cluster, vm):
     def cause_fault(after_steps=0):
         if len(cluster.steps) >= after_steps:
             cluster.on_step = lambda: None
-            act(*random.choice(list(all_faults.items())), (*cluster.nodes, cluster.node_of(vm), cluster.standby_of(vm)))
+            act(
+                *random.choices(list(all_faults.items()), weights)[0],
+                (*cluster.nodes, cluster.node_of(vm), cluster.standby_of(vm)),
+            )
 
     for _ in range(6):
         for _ in range(random.choice((0, 1, 2))):
@@ -65,10 +69,17 @@ async def cause_random_faults(cluster, vm):
         if cluster.value("SELECT power FROM vm WHERE id = ?", each) == "off":
             cluster.run(StartVm(vm=each))
     await cluster.check_recovery(other)
+    return cluster.steps
+
+
+def check_seed(seed):
+    """Each fifth array does not report aborts, and its administrator vouches for its PREEMPT AND ABORT."""
+    settings = {} if seed % 5 else {"reports_aborts": False, "trust_abort": True}
+    return simulate(cause_random_faults, seed, settings=settings)
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
 def test_random_faults_keep_promises(seed):
     """Fails if two guests write or answer, if an old writer writes again, if a write is lost, if a guest can read old
     data, or if a VM does not recover after the repair."""
-    simulate(cause_random_faults, seed)
+    check_seed(seed)

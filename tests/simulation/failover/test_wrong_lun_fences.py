@@ -20,7 +20,7 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.lun.driver import FakeLuns
 from girginosvm.hypervisor.fake.lun.reservations import REGISTRANTS_ONLY, Reservations
-from tests.simulation.failover.lun_cluster import simulate
+from tests.simulation.failover.lun_cluster import LunCluster, simulate
 from tests.simulation.failover.simulated_cluster import BrokenPromise
 from tests.simulation.failover.test_shared_faults import after_step
 
@@ -247,10 +247,10 @@ async def disk_is_added(cluster, vm):
 
 OLD_WRITER, FOREIGN_DATA = "an old writer writes again", "shows the data of another one"
 CASES = [
+    (preempt_without_reset, write_is_slow_in_the_array, OLD_WRITER),
     (multipathd_registers, path_returns_during_the_fence, OLD_WRITER),
     (kill_guests_and_register, write_waits_in_multipath, OLD_WRITER),
     (open_gate_above_lost_volumes, write_waits_in_the_page_cache, FOREIGN_DATA),
-    (preempt_without_reset, write_is_slow_in_the_array, OLD_WRITER),
     (registrants_only, holder_unregisters, OLD_WRITER),
     (new_key_for_each_registration, path_was_down_at_the_admission, OLD_WRITER),
     (no_aptpl, array_loses_power, OLD_WRITER),
@@ -264,6 +264,7 @@ CASES = [
 @pytest.mark.parametrize(("design", "scenario", "damage"), CASES, ids=[design.__name__ for design, *_ in CASES])
 def test_wrong_design_damages_data(monkeypatch, design, scenario, damage):
     design(monkeypatch)
+    monkeypatch.setattr(LunCluster, "check_rows", lambda *_: None)  # that would end the run before the damage
     with pytest.raises(BrokenPromise, match=f"^[^\n]*{damage}"):
         simulate(scenario)
 

@@ -96,6 +96,7 @@ async def test_slow_write_lands_after_the_preemption_but_before_the_end_of_a_res
 
 @on_two_hosts
 async def test_reset_without_reports_of_aborts_stops_another_writer_for_a_minute(bystander, other, read):
+    """Fails if the write ends within a minute, or not right after it."""
     other.link.change(write_s=1, reports_aborts=False)
     begin_write(bystander, "text")
     await other.reset(WWID)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import tarfile
 from collections.abc import Iterator
@@ -10,17 +11,18 @@ from typing import Any
 
 import pytest
 
+from girginosvm.core.storage.pool_disks import DiskOrder
 from girginosvm.daemon.secrets import load_keyring
 from girginosvm.hypervisor.packages.fake_boot import lose_power
 from girginosvm.hypervisor.pool_disks.fake import FakePoolDisks
-from tests.integration.test_center_backup import run_cli
+from tests.integration.test_center_backup import add_destination, run_cli
 from tests.integration.test_center_restore import pki_file, rows
 from tests.integration.test_replica_crashes import killed_at
-from tests.integration.test_replicas import failpoints
+from tests.integration.test_replicas import failpoints, wait_until_in_sync
 from tests.support.center_archives import back_up, recovery_key, restore
 from tests.support.node_cluster import StartNode, join, run_nodes
 from tests.support.node_processes import Node, create_qcow2
-from tests.support.vm_pair import host_of, request_until_accepted, wait_for_end
+from tests.support.vm_pair import disks_of, host_of, request_until_accepted, run_pair, run_vm, wait_for_end
 
 _REPAIR_FAILPOINTS = failpoints("pool_disks.unlock", "pool_disks.enrol", "pool-key.rename")
 _KEY_FAILPOINTS = failpoints("pool_disks.add_cluster_key")
@@ -152,6 +154,34 @@ def test_backup_of_the_center_opens_the_pool_of_a_single_node_that_was_installed
     done(new, "/v1/pools/safe/unlock", node="new")
     wait_for_state(new, "new", "file")
     assert host_of(new).section("volumes") == volumes != {}
+
+
+def test_restore_into_a_plain_pool_says_so(start_node: StartNode, tmp_path: Path) -> None:
+    node = start_node("n1").ready()
+    create_pool_with_vm(node, "n1", tmp_path)
+    add_destination(node, tmp_path / "nas")
+    done(node, "/v1/vms/web/backups", destination="nas")
+    path = f"/v1/vm-backups/{node.call('GET', '/v1/vm-backups')['items'][0]['id']}/restore"
+    remarks = [str(done(node, path, name=pool, pool=pool).get("remarks")) for pool in ("safe", "default")]
+    assert ["is restored in clear text" in each for each in remarks] == [False, True]
+
+
+def test_copy_on_a_node_with_plain_disks_warns_and_a_locked_copy_returns(tmp_path: Path) -> None:
+    with run_pair(tmp_path) as pair:
+        first, second = pair.values()
+        asyncio.run(FakePoolDisks(host_of(second)).build(DiskOrder("safe", ("FAKE0002",), "before its join"), {}))
+        create_pool(first, "n1")
+        vm = run_vm(pair, pool="safe")
+        (warning,) = done(first, f"/v1/vms/{vm}/replicas")["warnings"]
+        assert warning.endswith("in clear text: a standby copy in storage pool safe on n2")
+        wait_until_in_sync(first, vm)
+        volumes = disks_of(first, vm)
+        boot_without_key(first)
+        wait_for_state(first, "n1", "missing", "pool-locked")
+        done(first, "/v1/pools/safe/unlock", node="n1")
+        wait_until_in_sync(first, vm)
+        first.wait_for(f"/v1/vms/{vm}", lambda found: found["state"] == "running")
+        assert disks_of(first, vm) == volumes
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,7 @@ def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
         return True
     if not options._dry_run and (options._yes or not confirmation.can_ask(console)):
         return True
-    query = {name: values[name] for name in ("name", "pool") if name in values}
+    query: dict[str, str] = {name: values[name] for name in ("name", "pool") if name in values}
     query |= {"encrypt": "true"} if values.get("encrypt") else {}
     plan = client.get("/v1/pool-disks/plan", query | {"disks": ",".join(values["disks"])}).value
     del plan["not_asked"]

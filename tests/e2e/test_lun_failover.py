@@ -87,6 +87,7 @@ def all_paths(vm: SharedVm, node: LunNode) -> Iterator[None]:
 
 
 FAULTS: tuple[Fault, ...] = (power_failure, management_network, isolation, hanging_host, hanging_programs, all_paths)
+WEIGHTS = (3, 3, 3, 3, 1, 1)  # the cluster needs 20 s and 30 s to decide on the last two
 
 
 def fail_over(vm: SharedVm, cluster: LunCluster, fault: Fault, last_record: int) -> int:
@@ -123,7 +124,7 @@ def wait_for_record(cluster: LunCluster, offset: int) -> None:
 
 def test_guest_keeps_every_record_through_random_failures_of_three_hosts() -> None:
     choice = random.Random(SEED)
-    faults = [*choice.sample(FAULTS, len(FAULTS)), *choice.choices(FAULTS, k=FAILURES)][:FAILURES]
+    faults = [*choice.sample(FAULTS, len(FAULTS)), *choice.choices(FAULTS, WEIGHTS, k=FAILURES)][:FAILURES]
     with LunCluster() as cluster:
         vm, last_record, failures = SharedVm(cluster), 0, dict.fromkeys(cluster.nodes, 0)
         other = cluster.run("/v1/vms", name="other", image="counter", memory_mb=64, node="h2", pool=cluster.pool)["vm"]

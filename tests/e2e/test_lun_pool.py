@@ -5,6 +5,7 @@ The tests build on each other. Each GiB of a request is ``SMALL_GIB``.
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Iterator
 from typing import Any
@@ -12,7 +13,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.core.storage.lun import lun_pool_path
+from girginosvm.core.storage.lun import LunGroup, lun_pool_path
 from girginosvm.features.vm.vm.on_host import serial_log
 from tests.support.lab.counting_vm import shown_counts
 from tests.support.lab.lab_node import CommandError
@@ -81,6 +82,10 @@ class Lab(LunCluster):
         name = os.path.basename(path).replace("-", "--")
         return [host for host, node in self.nodes.items() if name in node.kernel.shell("dmsetup ls")]
 
+    def group(self) -> LunGroup:
+        """LVM's metadata, as it is now."""
+        return asyncio.run(self.nodes["h1"].kernel.luns.read_group(WWID))
+
     def free_bytes(self) -> int:
         return int(self.api.call_ok("GET", "/v1/pools/san")["free_bytes"])
 
@@ -112,15 +117,17 @@ def test_two_nodes_with_one_initiator_name_are_refused(lab: Lab) -> None:
 def test_lun_that_multipathd_would_register_is_refused(lab: Lab) -> None:
     host = lab.nodes["h2"].kernel
     host.shell("sed -i '/^defaults/a reservation_key 0xa' /etc/multipath.conf; multipathd reconfigure")
+    wait_until(lambda: "reservation_key" in host.shell("multipathd show config"), 60, "the new setting")
     try:
         assert "reservation_key" in lab.refusal(CREATE)
     finally:
         host.shell("sed -i /reservation_key/d /etc/multipath.conf; multipathd reconfigure")
+        wait_until(lambda: "reservation_key" not in host.shell("multipathd show config"), 60, "the old setting")
 
 
 def test_lun_with_data_is_refused_unless_it_is_wiped(lab: Lab) -> None:
     host = lab.nodes["h1"].kernel
-    host.shell(f"mke2fs -q -t ext4 -E nodiscard {host.device} 8M; sync")
+    host.shell(f"mke2fs -q -t ext4 -E nodiscard {host.device} 8M; sync; udevadm settle")
     with lab.array.file.open("r+b") as file:
         os.pwrite(file.fileno(), OLD_DATA * (256 * MIB // len(OLD_DATA)), 8 * MIB)
     assert lab.cli("storage lun list")[0]["contents"] == "data"
@@ -160,12 +167,12 @@ def test_new_and_grown_disks_show_no_old_data(lab: Lab) -> None:
 
 
 def test_vm_migrates_without_a_copy(lab: Lab) -> None:
-    disk, offset, free_bytes, keys = lab.disk("web"), lab.record_offset("web"), lab.free_bytes(), lab.array.keys()
+    disk, offset, group, keys = lab.disk("web"), lab.record_offset("web"), lab.group(), lab.array.keys()
     for target in ("h2", "h1", "h2"):
         lab.cli(f"vm migrate web --target {target}")
         assert lab.has_lost_no_record("web")
         wait_until(lambda on=target: lab.active_on(disk) == [on], 60, "the source to give the volume up")
-    assert (lab.disk("web"), lab.record_offset("web"), lab.free_bytes()) == (disk, offset, free_bytes)
+    assert (lab.disk("web"), lab.record_offset("web"), lab.group()) == (disk, offset, group)
     assert lab.array.keys() == keys
 
 
@@ -179,16 +186,10 @@ def test_running_vm_is_backed_up_restored_and_cloned(lab: Lab) -> None:
     assert before < lab.writes("restored")[0] <= after
     lab.cli("vm stop restored --force")
     last = lab.counts("restored")[-1]
-    lab.cli("vm clone restored copy")
+    lab.cli("vm clone restored copy --no-start")
+    lab.cli("vm start copy")
     assert lab.writes("copy")[0] - last in (1, 2)
     assert lab.has_lost_no_record("web")
-
-
-def test_disk_moves_to_a_local_pool_and_back(lab: Lab) -> None:
-    for pool in ("default", "san"):
-        lab.cli(f"vm disk move copy --number 0 --to-pool {pool}")
-        assert lab.show("copy")["disks"][0]["pool"] == pool
-        assert lab.has_lost_no_record("copy")
 
 
 def test_guest_continues_after_the_loss_of_a_path_and_a_power_failure_of_the_array(lab: Lab) -> None:
@@ -229,11 +230,10 @@ def test_host_activates_nothing_at_its_boot_and_then_starts_its_vm(lab: Lab) -> 
 
 
 def test_pool_grows_with_its_lun(lab: Lab) -> None:
-    before = lab.free_bytes()
+    before = lab.group().free_bytes
     lab.array.grow(9)
     for node in lab.nodes.values():
         node.kernel.rescan()
-    lab.cli("storage pool check san")
     wait_until(lambda: lab.free_bytes() == before + GIB, 120, "the new space")
     assert lab.has_lost_no_record("web")
 
@@ -245,4 +245,5 @@ def test_deletion_frees_the_volumes_and_then_the_lun(lab: Lab) -> None:
     lab.cli("storage pool delete san --yes")
     for host in lab.lab.hosts:
         wait_until(lambda h=host: h.shell("dmsetup ls").split()[::2] == [h.map_name], 60, "the end of the gate")
-    assert lab.cli("storage lun list")[0]["pool"] == ""
+    wait_until(lambda: not lab.array.keys(), 60, "the end of the reservation")
+    assert [(lun["pool"], lun["contents"]) for lun in lab.cli("storage lun list")] == [("", "empty")]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import base64
 import json
-import mmap
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,12 +17,11 @@ import pytest
 from tests.support.lab.kernel_cluster import build_guest
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.namespaces import wait_until
-from tests.support.lab.tpm_host import TpmServiceHost
+from tests.support.lab.tpm_host import MARKER, TpmServiceHost, raw_disk_has
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 GUEST = Path(__file__).parents[1] / "support/lab/marker_guest.S"
-MARKER = b"MARK" * 128
 TIMEOUT_S = 400
 CURL = ("curl", "-sS", "--fail-with-body", "--max-time", "300", "--unix-socket", "/run/girginosvm/agent.sock")
 LOCK = """systemctl stop girginosvm
@@ -61,11 +59,6 @@ def wait_for_guest(host: TpmServiceHost, name: str, letter: str) -> None:
     host.run("sh", "-ec", f"truncate --size 0 {log}; sync")
 
 
-def raw_disk_has(host: TpmServiceHost, serial: str, data: bytes) -> bool:
-    with (host.state / f"{serial}.raw").open("rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as disk:
-        return disk.find(data) >= 0
-
-
 @pytest.fixture(scope="module")
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TpmServiceHost]:
     image = base64.b64encode(build_guest(tmp_path_factory.mktemp("guest"), source=GUEST).read_bytes()).decode()
@@ -78,6 +71,8 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TpmServiceHost]:
         host.run("sh", "-ec", "base64 -d >/root/guest.qcow2", stdin=image)
         upload = ("-H", "Content-Type: application/octet-stream", "--data-binary", "@/root/guest.qcow2")
         host.run(*CURL, *upload, "http://node/v1/images/upload/marker", timeout=TIMEOUT_S)
+        # While the agent starts, an emulated host reads its disks too slowly.
+        wait_for(host, "/v1/node-disks", lambda reply: [disk["state"] for disk in reply["items"]].count("empty") == 2)
         yield host
 
 
@@ -86,8 +81,8 @@ def test_marker_of_a_guest_is_on_the_raw_disk_only_without_encryption(host: TpmS
         operate(host, "POST", "/v1/pools", name=pool, disks=[disk], encrypt=pool == "safe")
         operate(host, "POST", "/v1/vms", name=pool, pool=pool, image="marker", memory_mb=64, disk_gb=1)
         wait_for_guest(host, pool, "W")
-    assert (raw_disk_has(host, "data1", MARKER), raw_disk_has(host, "data2", MARKER)) == (False, True)
-    assert raw_disk_has(host, "data1", b"LUKS\xba\xbe")
+    assert [raw_disk_has(host.state / f"{name}.raw", MARKER) for name in ("data1", "data2")] == [False, True]
+    assert raw_disk_has(host.state / "data1.raw", b"LUKS\xba\xbe")
     assert [host.get(f"/v1/vms/{name}")["encryption"] for name in ("safe", "plain")] == [
         {"key": "tpm", "clear_text": [], "clear_text_said": []},
         None,

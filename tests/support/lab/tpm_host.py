@@ -2,8 +2,19 @@
 
 from __future__ import annotations
 
+import mmap
+from pathlib import Path
+
 from tests.support.lab.kernel_host import KERNEL_OPTIONS, KernelHost
 from tests.support.lab.kvm_service_host import KvmServiceHost
+
+MARKER = b"MARK" * 128  # what ``marker_guest.S`` writes
+
+
+def raw_disk_has(disk: Path, data: bytes) -> bool:
+    """Search the file that is a disk of a host."""
+    with disk.open("rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+        return content.find(data) >= 0
 
 
 class TpmHost(KernelHost):

@@ -107,6 +107,7 @@ export default {
   "title.disk-taken": "Disk başka bir sanal makinede kullanılıyor",
   "title.disk-too-small": "Disk imajdan küçük",
   "title.disk-unsupported": "Bu işlem bu diskle yapılamaz",
+  "title.lun-held": "LUN'un bir birimi veya değişiklik sırası başka bir düğümde",
   "title.disk-not-fenced": "Başka bir sunucu disklere hâlâ yazabilir",
   "title.disks-intact": "Sanal makinenin yedeğinden daha yeni diskleri var",
   "title.disk-locked": "Diski başka bir sunucu kilitlemiş",

@@ -67,7 +67,7 @@ class FenceNode(Command, frozen=True, kw_only=True):
         tx.event("pool.fence-asked", "pool", pool.id, event_text("pool.fence-asked", name=pool.name, node=name))
         if self.node not in records.unfenced_nodes(tx, pool.id):
             operations.finish(tx, subject, 0)
-        return {"pool": pool.id, "node": self.node, "operation": operation}
+        return {"pool": pool.id, "fenced_node": name, "operation": operation}
 
 
 @action(

@@ -113,10 +113,12 @@ class ReportLunFence(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, int]:
         pool = service.get_own_lun(tx, self.pool, self.node)
-        tx.execute("UPDATE lun_state SET fencer = '' WHERE pool = ? AND fencer = ?", (pool.id, self.node))
         rows = [row for row in node_keys(tx, pool.id) if row.state == "fencing" and row.address in self.admissions]
         for row in rows:
             set_key_state(tx, row, "fencing" if self.problem else "fenced", self.problem)
+        is_over = not any(row.state == "fencing" for row in node_keys(tx, pool.id))
+        sql = "UPDATE lun_state SET fencer = '' WHERE pool = ? AND fencer <> '' AND (? OR fencer = ?)"
+        tx.execute(sql, (pool.id, int(is_over), self.node))
         for node in sorted({row.node for row in rows} - records.unfenced_nodes(tx, pool.id)):
             tx.execute("DELETE FROM lun_turn WHERE pool = ? AND node = ?", (pool.id, node))
             text = event_text("pool.node-fenced", name=pool.name, node=nodes.node_name(tx, node))

@@ -36,7 +36,8 @@ class Rows(NamedTuple):
 
     standing: object  # all that decides whether this node needs a claim or an admission
     is_claimed: bool
-    fences: dict[str, bool]  # the admissions to fence, and whether this node goes first
+    awaited: frozenset[str]  # the admissions of other nodes whose fence has not ended
+    fences: dict[str, bool]  # those that this node may fence now, and whether this node goes first
     unneeded: dict[str, bool]
     has_turn: bool
 
@@ -56,6 +57,7 @@ def load_rows(reader: Reader, pool: SharedPool, context: NodeContext) -> Rows:
     return Rows(
         (pool.is_claimed, records.is_claim_due(reader, pool), claim, own, may_end_fence),
         pool.is_claimed,
+        frozenset(row.address for row in others),
         fences,
         unneeded_rows(reader, pool.id, node),
         turn is not None and turn.node == node,
@@ -86,6 +88,9 @@ class PoolWork:
             if rows.is_claimed and not last.is_claimed:
                 access.expect_admission()
             access.look.send()
+        if last and last.awaited - rows.awaited:  # another node may have reported it, and the row names no VM
+            access.context.hurry("vm")
+            self._start_opening(queue)
         queue.keep_running(f"{access.path} watch", LunWatch(access).run)
         self._seen_ms = {address: self._seen_ms.get(address, now_ms) for address in rows.fences}
         fences_ms = [
@@ -93,6 +98,8 @@ class PoolWork:
             for address, is_first in rows.fences.items()
             if access.is_admitted
         ]
+        if rows.awaited and not rows.fences:  # no row changes when the node that fences has taken too long
+            fences_ms.append(_HELP_AFTER_MS)
         volumes_ms = list(self.volumes.due_in_ms(rows.unneeded).values())
         if any(ms <= 0 for ms in fences_ms):
             queue.keep_running(f"{access.path} fence", partial(self._fence, queue))
@@ -104,23 +111,25 @@ class PoolWork:
 
     async def _fence(self, queue: WorkQueue) -> None:
         """The pause after a failure does not grow, since guests wait."""
-        access, node = self.access, self.access.context.node
-
-        def load(reader: Reader, pool: SharedPool) -> list[str]:
-            nodes = {row.node for row in node_keys(reader, pool.id) if row.state != "open"} - {node}
-            return [path for each in sorted(nodes) for path in reader.column(_TAKEN_DISKS, (each, pool.id, node))]
-
         with contextlib.suppress(HostError):
-            if await fencing.fence_nodes(access):
-                if disks := await access.read(load):
-                    queue.keep_running(f"{access.path} open", partial(self._open, disks))
+            if await fencing.fence_nodes(self.access):
+                self._start_opening(queue)
                 return
         await asyncio.sleep(_RETRY_S)
 
-    async def _open(self, disks: list[str]) -> None:
+    def _start_opening(self, queue: WorkQueue) -> None:
+        queue.keep_running(f"{self.access.path} open", self._open_taken_disks)
+
+    async def _open_taken_disks(self) -> None:
         """Activate the disks of all VMs that waited for a fence with one entry and one command, while they prepare."""
+        context = self.access.context
+
+        def load(reader: Reader, pool: SharedPool) -> list[str]:
+            nodes = sorted({row.node for row in node_keys(reader, pool.id) if row.state == "fenced"} - {context.node})
+            return [path for node in nodes for path in reader.column(_TAKEN_DISKS, (node, pool.id, context.node))]
+
         with contextlib.suppress(HostError):  # the start of each VM tries again, and reports the error
-            await self.access.context.host.shared_pools.open_disks(disks)
+            await context.host.shared_pools.open_disks(await self.access.read(load))
 
     async def _give_up_volumes(self) -> None:
         with contextlib.suppress(HostError):

@@ -111,6 +111,14 @@ def volumes_of(db: Database, pool: str, node: str) -> list[VolumeRow]:
     return db.load(VolumeRow, f"{_VOLUMES} WHERE node = ? AND pool = ? ORDER BY path", (node, pool))
 
 
+def volumes_without_vm_there(db: Database, pool: str, node: str) -> list[VolumeRow]:
+    """Return the rows of a node in a pool, but not those of the disks of VMs that it has and may start."""
+    own_vm = """SELECT 1 FROM vm_disk d CROSS JOIN vm ON vm.id = d.vm WHERE d.path = v.path AND vm.node = v.node
+      AND NOT EXISTS (SELECT 1 FROM vm_handover h WHERE h.vm = vm.id)"""
+    sql = f"{_VOLUMES} WHERE v.node = ? AND v.pool = ? AND NOT EXISTS ({own_vm}) ORDER BY v.path"
+    return db.load(VolumeRow, sql, (node, pool))
+
+
 def rows_for(db: Database, paths: Collection[str]) -> list[VolumeRow]:
     """Return the rows of all nodes for these volumes."""
     sql = f"{_VOLUMES} WHERE path IN (SELECT value FROM json_each(?)) ORDER BY path, node"

@@ -37,7 +37,7 @@ class _Holder(NamedTuple):
 def unneeded_rows(reader: Reader, pool: str, node: str) -> dict[str, bool]:
     """Return the volumes that a node has and does not need for a VM, and whether each has to go at once."""
     found = {}
-    for row in records.volumes_of(reader, pool, node):
+    for row in records.volumes_without_vm_there(reader, pool, node):
         vm = row.vm or creator_of(row.path)
         if not row.vm and row.asked_ms:
             found[row.path] = True

@@ -81,6 +81,9 @@ class LunWatch:
                 await admission.resume_guests(access)
             return
         self._tried_paths = None
+        if (await access.luns.gate(access.wwid)).state == "missing":  # the LUN of another cluster gets none
+            access.withdraw()
+            await admission.require_marker(access, await admission.load_rows(access))
         await admission.admit(access)
         self._has_just_admitted = True
 

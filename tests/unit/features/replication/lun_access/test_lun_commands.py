@@ -263,6 +263,8 @@ def test_one_node_at_a_time_fences_with_trust_abort(engine, lun):
     assert lun.send(BeginLunFence, THIRD)["accepted"]
     engine.run(ReportReachability(node=THIRD, away=True))
     assert lun.send(BeginLunFence, SECOND)["accepted"]
+    lun.report_fence(FIRST)  # it has ended its fence itself
+    assert records.find_state(engine.reader, lun.id).fencer == ""
 
 
 def test_fence_by_hand_ends_with_its_report_and_leaves_the_volumes(engine, lun, disk):

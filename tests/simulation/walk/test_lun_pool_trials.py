@@ -180,13 +180,19 @@ def test_creation_that_ends_in_the_middle_is_undone(method, ending, monkeypatch)
     run_sequence(sequence, node_count=3)
 
 
-def test_one_of_two_creations_at_once_wins_and_a_late_step_changes_nothing():
+@pytest.mark.parametrize("other", [{"name": "second"}, {"name": "first", "lun": SECOND_WWID}], ids=["lun", "name"])
+def test_one_of_two_creations_at_once_wins(other):
     async def sequence(run):
-        results = await asyncio.gather(
-            create(run, "first"), create(run, "second"), create(run, "first", lun=SECOND_WWID), return_exceptions=True
-        )
-        assert sorted(getattr(each, "code", "") for each in results) == ["", "pool-in-use", "pool-in-use"]
-        assert [(pool.name, pool.health) for pool in run.cluster.list("ListPools")][1:] == [("first", "ok")]
+        results = await asyncio.gather(create(run, "first"), create(run, **other), return_exceptions=True)
+        assert [each.code for each in results if each is not None] == ["pool-in-use"]
+        assert [pool.health for pool in run.cluster.list("ListPools") if pool.kind == "lun"] == ["ok"]
+
+    run_sequence(sequence)
+
+
+def test_late_step_of_an_earlier_test_changes_nothing():
+    async def sequence(run):
+        await create(run)
         before = await state_of_lun(run)
         for verb in ("register", "create", "clear", "release"):
             late = do_step(run.cluster.node("h2").context, Step(verb, WWID, "an earlier trial", wipe=True))

@@ -83,7 +83,7 @@ def test_disk_grows_without_old_data_after_a_kill(node: Node, point: str) -> Non
 
 @pytest.mark.parametrize("point", LEFTOVER)
 def test_disk_grows_although_a_program_of_an_earlier_agent_has_its_scratch_volume_open(node: Node, point: str) -> None:
-    """Fails as the test above does."""
+    """Fails if the disk lacks the size, or has old data or a scratch volume."""
     vm = new_vm(node)
     scratch = f"{disks_of(node, vm)[0]}-growth"
     with killed_at(node, point):

@@ -156,6 +156,7 @@ async def test_vm_moves_to_another_pool_and_back(run, pool, target, is_running):
     for name, node in ((pool, target), ("lun", "h1")):
         await step(run, "MigrateVm", vm="db", pool=name, **({"target": node} if target != "h1" else {}))
         assert (run.find_vm("db").disks[0].pool, run.find_vm("db").node) == (name, node)
+        await until(run, lambda: not run.cluster.engine.rows("SELECT 1 FROM vm_leftover"))
 
 
 @soak

@@ -42,5 +42,5 @@ def test_invariants_hold_in_short_walk_on_a_lun():
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + int(os.environ.get("SEEDS", "12"))))
 def test_invariants_hold_in_long_walk_on_a_lun(seed):
-    """Fails as the other long walk does, or if a volume stays unfinished, or is active without a row."""
+    """Fails if a disk loses its last write, or if a volume stays unfinished, or is active without a row."""
     walk(seed, steps=40, extra=ACTIONS | LUN_ACTIONS | FURTHER[seed % len(FURTHER)], has_lun=True)

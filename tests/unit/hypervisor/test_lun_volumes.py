@@ -11,14 +11,14 @@ import functools
 import itertools
 
 import pytest
-from girginosvm.hypervisor.fake.lun.driver import FakeLuns
-from girginosvm.hypervisor.fake.lun.link import WWID
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.storage.lun import lun_pool_path
 from girginosvm.core.storage.shared import LunSettings, SharedPoolSpec
+from girginosvm.hypervisor.fake.lun.driver import FakeLuns
+from girginosvm.hypervisor.fake.lun.link import WWID
 from girginosvm.hypervisor.lun.pools import LunPools
 from girginosvm.hypervisor.shared_storage.lun_connections import LunConnections
 from tests.simulation.failover.simulated_drivers import MemoryState
@@ -97,6 +97,9 @@ class Host(MemoryState):
         finally:
             for path in paths:
                 in_use.remove(path)
+
+    async def wait_for_admission(self, pool):
+        """Only a test admits a host."""
 
     async def give_up(self, paths):
         for path in sorted(paths):

@@ -17,7 +17,6 @@ from tests.support.node_cluster import run_nodes
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import (
     Pair,
-    disks_of,
     host_of,
     migrate,
     power_of,
@@ -57,6 +56,10 @@ def volumes_of(node: Node, vm: str) -> list[tuple[int, str, str]]:
     return [(each.size_bytes // GIB, each.unfinished_on, lun.old_data_in(each.extents)) for each in own]
 
 
+def disk_of(node: Node, vm: str) -> str:
+    return str(node.call("GET", f"/v1/vms/{vm}")["disks"][0]["path"])
+
+
 def new_vm(node: Node) -> str:
     return run_vm({"n1": node}, pool="san", disk_gb=1)
 
@@ -85,7 +88,7 @@ def test_disk_grows_without_old_data_after_a_kill(node: Node, point: str) -> Non
 def test_disk_grows_although_a_program_of_an_earlier_agent_has_its_scratch_volume_open(node: Node, point: str) -> None:
     """Fails if the disk lacks the size, or has old data or a scratch volume."""
     vm = new_vm(node)
-    scratch = f"{disks_of(node, vm)[0]}-growth"
+    scratch = f"{disk_of(node, vm)}-growth"
     with killed_at(node, point):
         with LunLink(host_of(node)).edit() as lun:
             volume = lun.group.volumes[scratch] = Volume(lun.new_number(), lun.group.allocate(GIB), "earlier")
@@ -126,5 +129,5 @@ def test_vm_migrates_after_a_kill_of_its_target(pair: Pair, point: str) -> None:
     with killed_at(target, point):
         assert wait_for_end(source, migrate(source, vm))["state"] == "done"
     target.wait_until(lambda: power_of(target, vm) == "running", "the guest to continue")
-    (disk,) = disks_of(target, vm)
+    disk = disk_of(target, vm)
     source.wait_until(lambda: disk not in LunLink(host_of(source)).attachment().devices, "the end of the old device")

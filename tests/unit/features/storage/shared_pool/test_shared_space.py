@@ -14,7 +14,7 @@ from girginosvm.features.storage.shared_pool import service
 from girginosvm.features.storage.shared_pool.commands import StorePoolClaim
 from girginosvm.features.storage.shared_pool.reports import ReportPoolSurvey, ReportSharedPool
 from girginosvm.features.vm.vm.commands import CreateVm
-from tests.support.feature_engine import FACTS
+from tests.support.feature_engine import FACTS, Engine
 from tests.support.shared_pools import add_shared_pool, report_shared_pool
 
 
@@ -94,3 +94,10 @@ def test_pool_of_a_joining_node_needs_the_same_name_for_the_same_storage(engine,
     assert find_pool_conflict(engine.reader, ImportedPool("ceph", "ceph:/vms")) == ""
     assert "differs" in find_pool_conflict(engine.reader, ImportedPool("ceph", "ceph:other/vms"))
     assert "same storage" in find_pool_conflict(engine.reader, ImportedPool("second", "ceph:/vms"))
+
+
+def test_node_with_a_lun_joins_only_from_feature_level_5_on(engine):
+    pool, older = ImportedPool("san", "lun:36001405a1b2c3d4e5f60718293a4b5c6"), Engine(level=4)
+    refusal = find_pool_conflict(older.reader, pool)
+    older.close()
+    assert ("needs feature level 5" in refusal, find_pool_conflict(engine.reader, pool)) == (True, "")

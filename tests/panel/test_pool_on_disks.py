@@ -27,7 +27,7 @@ def test_disks_are_chosen_added_and_released(chromium: Browser, tmp_path: Path) 
             page.click("main [type=submit]")
             expect(page.locator("#e-disks")).to_have_text("Choose at least one disk.")
             page.get_by_label("n1:sdb").check()
-            expect(page.locator("main")).to_contain_text("--disk n1:FAKE0002")
+            expect(page.locator("main")).to_contain_text("--empty-disk n1:FAKE0002")
             assert check(page, "empty-disks-en") + check(narrow, "empty-disks-tr") == []
             page.click("main [type=submit]")
             expect_toast(page, "The disks of storage pool vms are ready.")

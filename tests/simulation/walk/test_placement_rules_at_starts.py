@@ -91,8 +91,9 @@ def test_confirmation_of_a_restore_starts_only_one_of_two_vms_that_are_kept_apar
         backup, hosts = back_up_center(run), lose_cluster(run)
         hosts["h1"][0].lose_power()
         await bring_back(run, backup, hosts, "h1", "h2")
-        assert stopped(run) == {"web": "starts", "db": "rule-forbids"}
+        first, second = (vm.name for vm in sorted(run.cluster.vms(), key=lambda vm: vm.id))  # their order of starts
+        assert stopped(run) == {first: "starts", second: "rule-forbids"}
         await confirm(run)
-        assert [runs(run, "web"), runs(run, "db")] == [True, False]
+        assert [runs(run, first), runs(run, second)] == [True, False]
 
     run_sequence(sequence, node_count=2)

@@ -743,6 +743,32 @@ CREATE TRIGGER availability_lost_uplink_deleted AFTER DELETE ON lost_uplink WHEN
     CROSS JOIN vm ON vm.id = n.vm WHERE network.bridge = old.bridge AND vm.node = old.node ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE lost_uplink (node TEXT NOT NULL, bridge TEXT NOT NULL, PRIMARY KEY (node, bridge)) STRICT, WITHOUT ROWID;
+CREATE TABLE lun_initiator (
+  pool TEXT NOT NULL, name TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (pool, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE lun_node (
+  pool TEXT NOT NULL, node TEXT NOT NULL, paths INTEGER NOT NULL, paths_up INTEGER NOT NULL,
+  size_bytes INTEGER NOT NULL, registrations INTEGER NOT NULL, PRIMARY KEY (pool, node)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE lun_state (
+  pool TEXT PRIMARY KEY, incarnation TEXT NOT NULL, revision INTEGER NOT NULL, claimer TEXT NOT NULL,
+  claim_since_ms INTEGER NOT NULL, is_claim_done INTEGER NOT NULL, found_keys TEXT NOT NULL,
+  forgotten_at_ms INTEGER NOT NULL DEFAULT 0, fencer TEXT NOT NULL DEFAULT '',
+  fencer_since_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE lun_turn (
+  pool TEXT PRIMARY KEY, node TEXT NOT NULL, number INTEGER NOT NULL, since_ms INTEGER NOT NULL,
+  is_wanted INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE lun_volume (
+  pool TEXT NOT NULL, path TEXT NOT NULL, node TEXT NOT NULL, number INTEGER NOT NULL,
+  asked_ms INTEGER NOT NULL DEFAULT 0, PRIMARY KEY (path, node)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX lun_volume_node ON lun_volume (node, pool);
+CREATE TABLE lun_work (
+  wwid TEXT PRIMARY KEY, id TEXT NOT NULL, name TEXT NOT NULL, node TEXT NOT NULL, state TEXT NOT NULL,
+  had_group INTEGER NOT NULL, since_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, incarnation TEXT NOT NULL, feature_level INTEGER NOT NULL, event_chain BLOB NOT NULL
@@ -1066,6 +1092,10 @@ CREATE TABLE pool_disk_work (
   has_ended INTEGER NOT NULL DEFAULT 0, problem_code TEXT NOT NULL DEFAULT '', problem TEXT NOT NULL DEFAULT '',
   PRIMARY KEY (name, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE pool_encryption (
+  name TEXT NOT NULL, node TEXT NOT NULL, host TEXT NOT NULL DEFAULT '', host_key TEXT NOT NULL DEFAULT '',
+  problem TEXT NOT NULL DEFAULT '', PRIMARY KEY (name, node)
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER availability_pool_problem_changed AFTER UPDATE OF problem_code ON pool_found WHEN true BEGIN
   INSERT INTO availability_change SELECT 'vm', vm.id FROM shared_pool s CROSS JOIN vm ON vm.node = new.node
     WHERE s.pool = new.pool AND EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND +d.pool = s.pool) ON CONFLICT DO NOTHING;
@@ -1079,6 +1109,10 @@ CREATE TABLE pool_found (
   allocated_bytes INTEGER NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, filesystem TEXT NOT NULL DEFAULT '', problem_code TEXT NOT NULL DEFAULT '', PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX pool_found_node ON pool_found (node, filesystem);
+CREATE TABLE pool_key (
+  name TEXT NOT NULL, id TEXT NOT NULL, created_index INTEGER NOT NULL, sealed_key TEXT NOT NULL,
+  PRIMARY KEY (name, id)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
@@ -1098,6 +1132,9 @@ CREATE TABLE pool_silent_client (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_unknown_client (
   pool TEXT NOT NULL, path TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (pool, path, address)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE pool_unlock (
+  id TEXT PRIMARY KEY, pool TEXT NOT NULL, node TEXT NOT NULL, UNIQUE (pool, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE port_forward (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, protocol TEXT NOT NULL, port INTEGER NOT NULL, vm TEXT NOT NULL,

@@ -14,7 +14,7 @@ from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from girginosvm.features.vm.hardware.disks import AddDisk, GrowDisk
 from girginosvm.features.vm.migration.commands import MigrateVm
-from tests.simulation.failover.lun_cluster import simulate
+from tests.simulation.failover.lun_cluster import simulate, simulate_cluster
 from tests.simulation.failover.shared_cluster import SPARE
 from tests.simulation.failover.test_shared_faults import after_step, fail_first
 
@@ -87,6 +87,42 @@ def test_host_that_boots_alone_activates_nothing_and_registers_no_key(is_fenced)
         assert cluster.can_write(old) != is_fenced
 
     simulate(scenario, prepared=is_fenced)
+
+
+@pytest.mark.parametrize("admission_s", [4, 20], ids=["short", "long"])
+def test_vm_of_a_host_that_has_booted_waits_for_the_admission_and_no_disk_counts_as_lost(admission_s):
+    async def scenario(cluster, vm):
+        node, problems = cluster.first, set()
+        node.write_database_back()
+        node.lose_power()
+        node.state.stalls["luns.register"] = admission_s
+        node.start()
+
+        def runs():
+            problems.add(cluster.value("SELECT problem_code FROM vm_found WHERE vm = ?", vm))
+            return cluster.boots(vm) == 2
+
+        await cluster.wait_until(runs, 60)
+        assert problems - {""} == (set() if admission_s == 4 else {"pool-unavailable"})
+
+    simulate(scenario, prepared=False)
+
+
+def test_vm_whose_volume_is_gone_reports_that_and_gets_no_empty_one():
+    async def scenario(cluster):
+        await cluster.add_pool()
+        vm = await cluster.create_vm(prepared=False)
+        cluster.first.write_database_back()
+        cluster.first.lose_power()
+        cluster.forget(vm)
+        with cluster.lun.edit() as lun:
+            lun.group.volumes.clear()
+        cluster.first.start()
+        await cluster.run_for(15)
+        assert cluster.value("SELECT problem_code FROM vm_found WHERE vm = ?", vm) == "volume-lost"
+        assert not cluster.lun.read().group.volumes
+
+    simulate_cluster(scenario)
 
 
 def test_path_that_fails_and_returns_changes_nothing():

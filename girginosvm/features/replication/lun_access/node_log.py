@@ -52,6 +52,15 @@ class NodeLunLog:
             with contextlib.suppress(HostError):  # the reconciler ends them later
                 await self.work_for(os.path.dirname(min(paths))).volumes.give_up(paths)
 
+    async def finds_after_admission(self, disk: str) -> bool:
+        """Return whether a disk that was not seen is on a LUN, and is there once this node is admitted.
+
+        Raises HostError with the cause while this node cannot use the LUN."""
+        if kind_of(disk).fence != "reservation":
+            return False
+        await self.wait_for_admission(pool := os.path.dirname(disk))
+        return bool(await self._context.host.volumes.observe(pool, (disk,)))
+
     async def confirm_resume(self, disks: Collection[str]) -> None:
         """Return when a guest that an I/O error has paused can write to those of its disks that are on LUNs."""
         for pool in sorted({os.path.dirname(disk) for disk in disks if kind_of(disk).fence == "reservation"}):

@@ -31,6 +31,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
 from girginosvm.features.replication.firmware import tpm_transfer as tpm
 from girginosvm.features.replication.firmware import uefi_transfer as uefi
+from girginosvm.features.replication.lun_access.node_log import lun_log
 from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image import service as images
@@ -72,12 +73,8 @@ class StepExecutor:
             await self._create_volume(step.disk)
             return
         if isinstance(step, plans.VolumeMissing):
-            await require_unlocked(self._context, step.path)
-            detail = phrase(
-                "the disk {path} is missing, or its storage pool is not mounted; the VM cannot start until it is back",
-                path=step.path,
-            )
-            raise HostError("volume-lost", detail)
+            await self._require_volume(step.path)
+            return
         if isinstance(step, plans.RequirePool):
             await self._require_pool(step.directory)
             return
@@ -98,6 +95,16 @@ class StepExecutor:
             )
             raise HostError("volume-failed", detail)
         await self._run_libvirt_step(vm, step)
+
+    async def _require_volume(self, path: str) -> None:
+        """Raise HostError with the reason why a disk was not seen, unless its LUN shows it by now."""
+        await require_unlocked(self._context, path)
+        if not await lun_log(self._context).finds_after_admission(path):
+            detail = phrase(
+                "the disk {path} is missing, or its storage pool is not mounted; the VM cannot start until it is back",
+                path=path,
+            )
+            raise HostError("volume-lost", detail)
 
     async def _require_pool(self, directory: str) -> None:
         try:

@@ -19,7 +19,7 @@ from girginosvm.state.reader import Reader
 
 
 async def claim(access: LunAccess) -> None:
-    """Claim the LUN, unless the log has the claim by now. Raises HostError, also while another node does that."""
+    """Claim the LUN, unless the log has the claim by now. Raises HostError, even if another node is claiming it."""
     context, node = access.context, access.context.node
 
     def load(reader: Reader, pool: SharedPool) -> str:

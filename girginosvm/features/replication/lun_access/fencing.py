@@ -49,7 +49,7 @@ async def fence_keys(access: LunAccess, own_key: str, keys: Collection[str], *, 
     has_removed = await preempt(access, own_key, keys)
     if not has_removed:
         await read_back(access, own_key, ())  # a node that is fenced itself must not disturb the others
-    if not (has_removed and trust_abort):  # also if the key was gone: whoever has removed it may not have waited
+    if not (has_removed and trust_abort):  # even if the key was gone: whoever has removed it may not have waited
         await reset(access)
     await read_back(access, own_key, keys)
 

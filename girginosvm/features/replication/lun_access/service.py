@@ -30,7 +30,7 @@ def get_claimed_lun(db: Database, pool: str) -> SharedPool:
 
 
 def get_own_lun(tx: Tx, pool: str, node: str) -> SharedPool:
-    """Return the pool on a LUN for a report of ``node``. Raises a Problem also if that node was removed."""
+    """Return the pool on a LUN for a report of ``node``. Raises a Problem if it or that node is gone."""
     nodes.require_own_node(tx, node)
     nodes.get_node(tx, node)
     return get_claimed_lun(tx, pool)

@@ -148,9 +148,8 @@ class AddPool(Command, frozen=True, kw_only=True):
             if is_local or self.is_shared or self.take_over:
                 raise Invalid("pool-location", phrase("a pool on empty disks takes no options of other kinds of pools"))
             return
-        if (is_local and (self.is_shared or self.take_over)) or sum(
-            map(bool, (self.nfs, self.lun, self._is_on_ceph))
-        ) > 1:
+        shared_kinds = sum(map(bool, (self.nfs, self.lun, self._is_on_ceph)))
+        if (is_local and (self.is_shared or self.take_over)) or shared_kinds > 1:
             detail = phrase("give the options of only one kind of pool: a directory, LVM, Ceph, NFS or a LUN")
             raise Invalid("pool-location", detail)
         if not self.is_shared:

@@ -18,9 +18,7 @@ from girginosvm.features.storage.pool_encryption import clear_text
 from girginosvm.features.vm.disk_change import service as changes
 from girginosvm.features.vm.hardware import legacy
 from girginosvm.features.vm.hardware.disk_changes import disk_changes
-from girginosvm.features.vm.hardware.disk_tasks import (
-    get_disk,
-)
+from girginosvm.features.vm.hardware.disk_tasks import get_disk
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks, has_only_shared_disks

@@ -19,7 +19,7 @@ from girginosvm.state.records import Database, Record
 
 _LOSSES: Final = """SELECT f.node, f.problem FROM pool_found f JOIN node ON node.id = f.node
 WHERE f.pool = ? AND f.problem <> '' ORDER BY node.name, node.id"""
-# On a LUN a whole node is fenced, and the VMs wait that it has lost while it had their volumes.
+# On a LUN a whole node is fenced. A VM waits for that if it has left the node, which still has its volumes.
 _FENCES: Final = """SELECT vm, name, pool, min(since_ms) AS since_ms, max(problem) AS problem FROM (
   SELECT c.vm, vm.name, c.pool, c.since_ms, c.problem FROM disk_client c CROSS JOIN vm ON vm.id = c.vm
   WHERE c.state = 'fencing'

@@ -1931,7 +1931,7 @@ export default {
   "no key of this host or of this cluster opens the encrypted disk {disk}": "şifreli {disk} diskini ne bu sunucunun ne de bu kümenin anahtarları açıyor",
   "the key file {path} is damaged": "{path} anahtar dosyası bozuk",
   "the TPM returns another key": "TPM başka bir anahtar döndürüyor",
-  "the TPM does not release this host's key; was it changed or cleared?": "TPM bu sunucunun anahtarını vermiyor; TPM değiştirilmiş veya sıfırlanmış olabilir",
+  "the TPM does not release this host's key, as after a change or a reset": "TPM bu sunucunun anahtarını vermiyor; TPM değiştirilmiş veya sıfırlanmış olabilir",
   "storage pool {name} is not encrypted, or this cluster has no key for it": "{name} depolama havuzu şifreli değil veya bu kümede anahtarı yok",
   "node {node} is a witness, and has no pools": "{node} düğümü bir tanıktır ve havuzu yoktur",
   "cannot unlock storage pool {pool}: node {node} is unreachable": "{pool} depolama havuzunun kilidi açılamıyor: {node} düğümüne ulaşılamıyor",

@@ -292,7 +292,7 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
         "A destination may have newer backups of the missing VMs. Find them before you restore one: "
         "girginosvm vm backup scan DESTINATION. Then restore them: girginosvm vm backup restore --all"
     )
-    disks = "Ceph or NFS still has the disks of some VMs, with all their writes: girginosvm vm backup restore --all"
+    disks = "shared pools still have the disks of some VMs, with all writes: girginosvm vm backup restore --all"
     claims = [
         f"The storage pool {name} is not claimed, so the disks in it cannot be used yet. Before you restore VMs, let "
         f"each former host join or switch it off, then: girginosvm storage pool claim {name}"

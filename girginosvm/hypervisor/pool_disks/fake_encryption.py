@@ -140,7 +140,7 @@ class FakeHostKeys:
         if (stored := self._state.section("pool_keys").get(pool)) is None:
             raise HostError("pool-locked", KEY_MISSING)
         if stored["tpm"] not in ("", self._tpm()):
-            detail = phrase("the TPM does not release this host's key; was it changed or cleared?")
+            detail = phrase("the TPM does not release this host's key, as after a change or a reset")
             raise HostError("pool-locked", detail)
         return str(stored["key"])
 

@@ -93,7 +93,7 @@ async def _seal(key: str) -> bytes:
 async def _unseal(sealed: bytes) -> str:
     result = await run("systemd-creds", "decrypt", _NAME, "-", "-", stdin=sealed, timeout_s=_TPM_TIMEOUT_S)
     if result.code:
-        raise HostError("pool-locked", phrase("the TPM does not release this host's key; was it changed or cleared?"))
+        raise HostError("pool-locked", phrase("the TPM does not release this host's key, as after a change or a reset"))
     return result.out.strip()
 
 

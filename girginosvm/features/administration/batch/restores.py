@@ -142,7 +142,7 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
     ),
 )
 class RestoreVms(Command, frozen=True, kw_only=True):
-    """A VM whose disks are still on Ceph or NFS gets these disks back and loses no data. Every other VM is restored
+    """A VM whose disks are still in a shared pool gets them back and loses no data. Every other VM is restored
     from its newest intact backup at any destination. Each VM keeps its ID, its name, its settings and, where they are
     free, its addresses. Deleted VMs are left out. If two VMs had the same name or address, the VM with the newer backup
     gets it. All nodes work at once. If one VM fails, the others continue, and the command can be repeated. A second

@@ -11,7 +11,7 @@ class MissingVm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM of the backup that no host has brought. ``node`` had it then.
 
     ``found``: `unmanaged` if a node has its libvirt domain, `copy` if a node has a copy of its replicated disks,
-    `was-being-deleted`, `disks` if a claimed pool on Ceph or NFS has its disks, or empty.
+    `was-being-deleted`, `disks` if a claimed shared pool has its disks, or empty.
     ``backup`` is its newest backup without damage that the cluster knows, and that is of
     its own line. ``other_line`` names a line that has a newer one: a rehearsal, or a later recovery.
     """

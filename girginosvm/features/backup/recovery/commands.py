@@ -68,8 +68,8 @@ class RecoverVm(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF. Otherwise the VM and its addresses are on two hosts. A replicated VM
     starts from the other copy of its disks. Any other VM is restored from its newest usable backup, and keeps its ID,
     its name, its addresses and its settings. Its old disks are retained on the failed node. A VM that was stopped stays
-    off. If the restore fails before the VM has run, the VM is back on its old node with its old disks. A VM on Ceph or
-    NFS needs no backup: it starts with all its writes, once the old host can no longer write there."""
+    off. If the restore fails before the VM has run, the VM is back on its old node with its old disks. A VM in a shared
+    pool needs no backup: it starts with all its writes, once the old host can no longer write there."""
 
     vm: VmRef
     backup: Backup = ""

@@ -43,7 +43,7 @@ NetworkPair = Annotated[str, field("", max_length=127)]
 DiskNumber = Annotated[int, field("", ge=0, le=255)]
 Purge = Annotated[bool, field("With --replace: delete the old disks, with all data on them.")]
 OTHER_CUSTOMER: Final = "Allow a backup that belongs to another customer than its VM."
-DESPITE_DISKS: Final = "Take the backup of a lost VM even if Ceph or NFS still has its disks, which are newer."
+DESPITE_DISKS: Final = "Take the backup of a lost VM even if a shared pool still has its disks, which are newer."
 Start = Annotated[bool, field("Start the VM when it is restored.")]
 Live = Annotated[bool, field("Start the new VM at once; it reads from the backup until its disks are complete.")]
 

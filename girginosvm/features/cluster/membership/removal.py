@@ -32,7 +32,7 @@ from girginosvm.state.versions import since
 class RemoveMember(Command, frozen=True, kw_only=True):
     """The node loses its vote, and a CA rotation invalidates its keys. The host can join again later, as a new member.
     A node with VMs is removed only with `--lost`, which deletes these VMs from the cluster, too: use it only if the
-    host is switched off for good. A VM whose disks are all on Ceph or NFS moves to another node instead, and stays off.
+    host is switched off for good. A VM whose disks are in shared pools moves to another node instead, and stays off.
     After a recovery of the cluster, this also deletes the data of lost nodes."""
 
     member: Annotated[NameOrId, field("Node to remove.", resource="member")]

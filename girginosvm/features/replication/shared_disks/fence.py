@@ -1,4 +1,4 @@
-"""The fence of disks on Ceph and NFS. It needs no arming, since every node has every acknowledged write."""
+"""The fence of disks in shared pools. It needs no arming, since every node has every acknowledged write."""
 
 from __future__ import annotations
 

@@ -376,7 +376,7 @@ export default {
   "advice.pool.show": "girginosvm storage pool show {name}",
   "advice.pool.no-rule": "paketi yeniden kurun; Debian'da packaging/rpm/12-girginosvm.rules dosyasını /etc/udev/rules.d dizinine kopyalayın",
   "advice.pool.held": "lsblk /dev/{name} onu neyin kullandığını gösterir; bağlantısını kaldırın, sonra mdadm --stop ya da dmsetup remove ile durdurun",
-  "advice.pool.lun": "{remedy}",
+  "advice.pool.lun": "{remedy}; ardından girginosvm doctor komutunu yeniden çalıştırın",
   "advice.pool.check": "girginosvm storage pool check {name}",
   "advice.pool.ceph": "bir Ceph sunucusunda: ceph health detail",
   "advice.pool.fencing": "girginosvm status --incident; girginosvm storage pool check {name}",

@@ -400,7 +400,7 @@ ADVICE: Final = {
     "pool.show": "girginosvm storage pool show {name}",
     "pool.check": "girginosvm storage pool check {name}",
     "pool.fencing": "girginosvm status --incident; girginosvm storage pool check {name}",
-    "pool.lun": "{remedy}",
+    "pool.lun": "{remedy}; then run girginosvm doctor again",
     "pool.ceph": "on a host of Ceph: ceph health detail",
     "pool.shared": (
         "give each node its own directory, mounted at {path}; or move the disks to a pool "

@@ -27,8 +27,8 @@ _Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 
 def _is_known(tx: Tx, pool: str, node: str) -> bool:
     """A report can arrive after the removal of its pool or node. A joining host is a member before it is a node."""
-    sql = "SELECT 1 FROM node WHERE id = ?1 UNION SELECT 1 FROM member WHERE id = ?1"
-    return bool(find_shared_pool(tx, pool) and tx.one(sql, (node,)))
+    found = tx.one("SELECT 1 FROM node WHERE id = ?1 UNION SELECT 1 FROM member WHERE id = ?1", (node,))
+    return bool(found and find_shared_pool(tx, pool))
 
 
 def awaited_nodes(db: Database, work: LunWork) -> list[str]:

@@ -52,7 +52,7 @@ async def check_pool(
     paths = await trial.write_on_all_paths() if pool.is_claimed else []
     victim, obstacle = await _choose_victim(context, pool, trial, looks, is_asked=request.prove_fence)
     if obstacle and request.prove_fence:
-        raise Conflict("pool-in-use" if pool.is_claimed else "pool-unclaimed", obstacle)
+        raise Conflict("pool-in-use", obstacle) if pool.is_claimed else Conflict("pool-unclaimed", obstacle)
     proof = await _prove(context, pool, trial, victim) if victim else FenceProof()
     await _store(pool, settings, looks, proof)
     require_fence(pool.name, proof)

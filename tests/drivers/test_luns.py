@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.core.storage.lun import Gate, LunAbilities, LunVolume, Reservation
+from girginosvm.core.storage.lun import Gate, LunAbilities, LunReservation, LunVolume
 from tests.drivers.lun_hosts import KEYS, NODE, FakeHosts, RealHosts, refused, two_real_hosts
 from tests.support.lab.lun_lab import SECOND_WWID
 
@@ -49,7 +49,7 @@ async def test_new_lun_is_empty_on_both_hosts_and_has_no_reservation(hosts):
         assert found.size_bytes >= GIB
         assert found.model
         assert await luns.abilities(hosts.wwid) == LunAbilities(has_type=True, has_aptpl=True, reports_aborts=True)
-    assert await hosts.a.read_reservation(hosts.wwid) == Reservation()
+    assert await hosts.a.read_reservation(hosts.wwid) == LunReservation()
     assert await hosts.a.gate(hosts.wwid) == Gate()
     assert await hosts.a.read_notes(hosts.wwid) == await hosts.a.active_volumes(hosts.wwid) == {}
     assert await results(hosts.a, hosts.wwid, is_empty=True) == ["written"] * 2
@@ -71,13 +71,13 @@ async def test_fenced_host_reads_but_cannot_write_until_it_registers(hosts):
     await hosts.create_pool()
     await hosts.add_volume(hosts.disk)
     assert hosts.write(hosts.disk, "before")
-    assert await b.read_reservation(wwid) == Reservation(type=7, keys=(A, A, B, B))
+    assert await b.read_reservation(wwid) == LunReservation(type=7, keys=(A, A, B, B))
 
     assert await b.preempt(wwid, B, A)
     await b.reset(wwid)
     assert not await b.preempt(wwid, B, A), "the key is gone"
     assert not await a.preempt(wwid, A, B), "its own key is gone"
-    assert await a.read_reservation(wwid) == Reservation(type=7, keys=(B, B))
+    assert await a.read_reservation(wwid) == LunReservation(type=7, keys=(B, B))
     assert (await results(a, wwid), await results(b, wwid)) == (["refused"] * 2, ["written"] * 2)
     assert not hosts.write(hosts.disk, "fenced")
     for write in (
@@ -95,11 +95,11 @@ async def test_fenced_host_reads_but_cannot_write_until_it_registers(hosts):
 
     await a.register(wwid, "0x0000000000000001")
     await a.register(wwid, A)
-    assert await b.read_reservation(wwid) == Reservation(type=7, keys=(A, A, B, B))
+    assert await b.read_reservation(wwid) == LunReservation(type=7, keys=(A, A, B, B))
     assert hosts.write(hosts.disk, "after")
     for _ in range(2):
         await a.clear(wwid, A)
-    assert await b.read_reservation(wwid) == Reservation()
+    assert await b.read_reservation(wwid) == LunReservation()
 
 
 async def test_closed_gate_stops_all_volumes_and_lets_unused_ones_go(hosts):
@@ -236,7 +236,7 @@ async def test_path_that_was_down_at_the_registration_refuses_writes_and_fails_n
     hosts.keep_paths(2)
     assert sorted(await results(a, wwid)) == ["refused", "written"]
     assert await a.preempt(wwid, A, B)
-    assert await a.read_reservation(wwid) == Reservation(type=7, keys=(A,))
+    assert await a.read_reservation(wwid) == LunReservation(type=7, keys=(A,))
 
     hosts.keep_paths(0)
     assert await results(a, wwid) == ["down"] * 2

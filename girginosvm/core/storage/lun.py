@@ -62,7 +62,7 @@ class LunAbilities(msgspec.Struct, frozen=True, kw_only=True):
     is_registered_by_multipath: bool = False  # multipathd has a ``reservation_key`` for this LUN
 
 
-class Reservation(msgspec.Struct, frozen=True, kw_only=True):
+class LunReservation(msgspec.Struct, frozen=True, kw_only=True):
     """Who may write to a LUN. A key is written as ``0x`` and 16 small hexadecimal digits."""
 
     type: int = 0  # 0 without a reservation: then every host can write

@@ -20,9 +20,9 @@ from girginosvm.core.storage.lun import (
     Gate,
     LunAbilities,
     LunGroup,
+    LunReservation,
     LunSurvey,
     PathTrial,
-    Reservation,
     wwid_of,
 )
 from girginosvm.core.texts.phrases import phrase
@@ -98,7 +98,7 @@ class HostLuns:
             is_registered_by_multipath=await survey.is_registered_by_multipath(devices.find_lun(wwid)),
         )
 
-    async def read_reservation(self, wwid: str) -> Reservation:
+    async def read_reservation(self, wwid: str) -> LunReservation:
         """See ``Luns``."""
         lun = self._lun(wwid)
         return await lun.work.read("reservation", lun.reservations.read())

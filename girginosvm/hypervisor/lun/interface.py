@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Protocol
 
 from girginosvm.core.host.host_types import VolumeSpec
-from girginosvm.core.storage.lun import FoundLun, Gate, LunAbilities, LunGroup, LunSurvey, PathTrial, Reservation
+from girginosvm.core.storage.lun import FoundLun, Gate, LunAbilities, LunGroup, LunReservation, LunSurvey, PathTrial
 
 
 class Luns(Protocol):
@@ -26,7 +26,7 @@ class Luns(Protocol):
     async def abilities(self, wwid: str) -> LunAbilities:
         """Ask the array and multipathd, and change nothing."""
 
-    async def read_reservation(self, wwid: str) -> Reservation:
+    async def read_reservation(self, wwid: str) -> LunReservation:
         """Ask the array now. A host that is fenced can do that, too."""
 
     async def register(self, wwid: str, key: str) -> None:

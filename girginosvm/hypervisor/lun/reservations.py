@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.storage.lun import RESERVATION_TYPE, Reservation
+from girginosvm.core.storage.lun import RESERVATION_TYPE, LunReservation
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.lun import devices, programs, scsi, service
 from girginosvm.hypervisor.lun.programs import Output, Work
@@ -43,10 +43,10 @@ class Reservations:
         self._work, self._wwid, self._runtime_dir = work, work.wwid, runtime_dir
         self._last_path = ""
 
-    async def read(self) -> Reservation:
+    async def read(self) -> LunReservation:
         """Return the type of the reservation and the registered keys."""
         keys = self._work.start(self._ask("READ KEYS", parse_keys))
-        return Reservation(type=await self._ask("READ RESERVATION", parse_type), keys=await keys)
+        return LunReservation(type=await self._ask("READ RESERVATION", parse_type), keys=await keys)
 
     async def capabilities(self) -> tuple[bool, bool]:
         """Return whether the array offers our type of reservation, and whether it offers APTPL."""

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Collection, Sequence
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.storage.lun import RESERVATION_TYPE, Reservation
+from girginosvm.core.storage.lun import RESERVATION_TYPE, LunReservation
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.lun_access import records
 from girginosvm.features.replication.lun_access.access import LunAccess
@@ -26,7 +26,7 @@ async def reset(access: LunAccess) -> None:
     await access.luns.reset(access.wwid)
 
 
-async def read_back(access: LunAccess, own_key: str, keys: Collection[str]) -> Reservation:
+async def read_back(access: LunAccess, own_key: str, keys: Collection[str]) -> LunReservation:
     """Raise HostError unless the array admits this node, and refuses these keys."""
     found = await access.luns.read_reservation(access.wwid)
     if found.type != RESERVATION_TYPE:

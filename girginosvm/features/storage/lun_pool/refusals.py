@@ -7,7 +7,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, HostError, InUse
 from girginosvm.core.parsing.units import format_size
-from girginosvm.core.storage.lun import FoundLun, LunAbilities, LunSurvey, PathTrial, Reservation
+from girginosvm.core.storage.lun import FoundLun, LunAbilities, LunReservation, LunSurvey, PathTrial
 from girginosvm.core.texts.phrases import clauses, phrase
 
 _LIST_COMMAND: Final = "girginosvm storage lun list"
@@ -113,12 +113,12 @@ def require_abilities(lun: FoundLun, abilities: LunAbilities) -> None:
     require_no_multipath_key(lun.wwid, abilities)
 
 
-def foreign_keys(reservation: Reservation, own_prefix: str) -> list[str]:
+def foreign_keys(reservation: LunReservation, own_prefix: str) -> list[str]:
     """Return the registered keys that no trial of this cluster has left."""
     return sorted({key for key in reservation.keys if not key.startswith(own_prefix)})
 
 
-def require_unreserved(wwid: str, reservation: Reservation, own_prefix: str) -> None:
+def require_unreserved(wwid: str, reservation: LunReservation, own_prefix: str) -> None:
     """Raise InUse if other hosts are registered at a LUN."""
     if keys := foreign_keys(reservation, own_prefix):
         detail = phrase(

@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.action import AgentRequest, action
 from girginosvm.core.fields import field
-from girginosvm.core.storage.lun import FoundLun, LunAbilities, LunSurvey, PathTrial, Reservation
+from girginosvm.core.storage.lun import FoundLun, LunAbilities, LunReservation, LunSurvey, PathTrial
 from girginosvm.features.storage.lun_pool.responses import Luns
 
 
@@ -32,7 +32,7 @@ class LunStepAnswer(msgspec.Struct, frozen=True, kw_only=True):
     survey: LunSurvey = LunSurvey()
     lun: FoundLun | None = None
     abilities: LunAbilities | None = None
-    reservation: Reservation = Reservation()
+    reservation: LunReservation = LunReservation()
     marker: str = ""
     has_open_volumes: bool = False
     paths: tuple[PathTrial, ...] = ()

@@ -17,10 +17,10 @@ from girginosvm.core.storage.lun import (
     LunAbilities,
     LunGroup,
     LunPath,
+    LunReservation,
     LunSurvey,
     LunVolume,
     PathTrial,
-    Reservation,
     wwid_of,
 )
 from girginosvm.hypervisor.fake.lun.array import FakeLun
@@ -83,11 +83,11 @@ class FakeLuns:
             is_registered_by_multipath=bool(host.multipath_key),
         )
 
-    async def read_reservation(self, wwid: str) -> Reservation:
+    async def read_reservation(self, wwid: str) -> LunReservation:
         """See ``Luns``."""
         lun, _ = await self._ask("read_reservation", wwid)
         _require_abilities(lun)
-        return Reservation(type=lun.reservations.type, keys=lun.reservations.all_keys())
+        return LunReservation(type=lun.reservations.type, keys=lun.reservations.all_keys())
 
     async def register(self, wwid: str, key: str) -> None:
         """See ``Luns``."""

@@ -167,7 +167,7 @@ async def boot_unlocks_the_pool_without_the_cluster(bench: EncryptedBench) -> No
 async def changed_tpm_locks_the_pool_until_the_key_of_the_cluster_is_used(bench: EncryptedBench) -> None:
     bench.clear_tpm()
     assert (await bench.boot()).host_key == "missing"
-    await require_locked(bench, "the TPM does not release")
+    await require_locked(bench, "as after a change or a reset")
     await refused(bench.driver.enrol(OTHER_CLUSTER), "no key of this host or of this cluster opens")
     await refused(bench.driver.release("vms", {}, OTHER_CLUSTER.keys), "no key of this host or of this cluster opens")
     await bench.driver.enrol(CLUSTER)

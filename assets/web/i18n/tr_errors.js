@@ -2240,7 +2240,7 @@ export default {
   "this node takes part in a test of LUN {wwid}": "bu düğüm {wwid} LUN'unun testine katılıyor",
   "it has not disconnected from LUN {wwid} yet": "{wwid} LUN'u ile bağlantısını henüz kesmedi",
   "the nodes {nodes} have the same initiator name {initiator}, so the array cannot fence one of them alone; change it in /etc/iscsi/initiatorname.iscsi, restart iscsid, and log in again": "{nodes} düğümlerinin initiator adı aynı ({initiator}), bu yüzden depolama ünitesi yalnızca birini engelleyemez; adı /etc/iscsi/initiatorname.iscsi dosyasında değiştirin, iscsid servisini yeniden başlatın ve yeniden oturum açın",
-  "it has no multipath device with the WWID {wwid}": "WWID değeri {wwid} olan bir multipath aygıtı yok",
+  "there is no multipath device with the WWID {wwid}": "WWID değeri {wwid} olan bir multipath aygıtı yok",
   "attach the LUN on each node, with multipath; then see: girginosvm storage lun list": "LUN'u her düğüme multipath ile bağlayın; sonra şuna bakın: girginosvm storage lun list",
   "the nodes see LUN {wwid} with different sizes ({sizes}); rescan its paths, and run: multipathd resize map NAME": "düğümler {wwid} LUN'unu farklı boyutlarda görüyor ({sizes}); yollarını yeniden tarayın ve şunu çalıştırın: multipathd resize map NAME",
   "LUN {wwid} is mounted or open on {nodes}": "{wwid} LUN'u şu düğümlerde bağlanmış (mount) veya açık: {nodes}",

@@ -62,7 +62,7 @@ def print_sentence(answer: dict[str, Any], invocation: Invocation, client: Clien
     if answer.get("operation") and (answer.get("state") in ("running", "failed") or _is_unwatched(answer, invocation)):
         text, said = _unfinished(answer, invocation), {"waits_for"}
     else:
-        text, said = _finished(answer, invocation, client)
+        text, said = finished_sentence(answer, invocation, client)
     # A command that follows the sentence gets a line of its own, so that it can be copied.
     text, colon, command = console.advise(text, False).partition(": girginosvm ")
     for line in cells.wrap_on_terminal(text + colon[:1], 0, True):
@@ -103,7 +103,7 @@ def _unfinished(answer: dict[str, Any], invocation: Invocation) -> str:
     return text
 
 
-def _finished(answer: dict[str, Any], invocation: Invocation, client: Client | None) -> tuple[str, set[str]]:
+def finished_sentence(answer: dict[str, Any], invocation: Invocation, client: Client | None) -> tuple[str, set[str]]:
     """Return the sentence of the command, and the fields that it has said."""
     sentences = SENTENCES.get(invocation.command["name"], {})
     by_field = {"": sentences} if isinstance(sentences, str) else sentences

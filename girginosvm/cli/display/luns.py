@@ -1,4 +1,4 @@
-"""Asks before the data on a LUN is erased, and prints what belongs below answers about LUNs."""
+"""Asks before a LUN is erased or a node is fenced, and prints what belongs below answers about LUNs."""
 
 from __future__ import annotations
 
@@ -48,18 +48,65 @@ def note_missing_nodes(invocation: Invocation, client: Client, console: Console,
 
 
 def readable_report(invocation: Invocation, client: Client, console: Console, answer: Any) -> Any:
-    """Put the report on an array into lines of its own, for a person at a terminal."""
-    if not (console.has_reader(invocation) and (lun := answer.get("lun"))):
+    """Put the report on an array into lines of its own, unless a format for programs was chosen."""
+    if not (invocation.is_table and (lun := answer.get("lun"))):
         return answer
     abilities = [
         name for name, field in (("reservations of type 7", "has_type_7"), ("APTPL", "has_aptpl")) if lun[field]
     ]
-    return {name: value for name, value in answer.items() if name != "lun"} | {
+    left_out = ("lun", "fence_ms") if answer["fence"] == "untried" else ("lun",)
+    return {name: value for name, value in answer.items() if name not in left_out} | {
         "lun": f"{lun['wwid']}, {format_size(lun['size_bytes'])}",
         "array": lun["model"],
         "abilities": ", ".join((*abilities, f"TAS={int(lun['reports_aborts'])}")),
         **{name: lun[name] for name in ("trust_abort", "registrations", "fenced_node", "untried_because", "paths")},
     }
+
+
+def preview_fence(invocation: Invocation, client: Client) -> dict[str, Any]:
+    """Return the pool with the node, and with its running VMs that have a disk there; None if these are unknown."""
+    pool: dict[str, Any] = client.get(invocation.fill_path("/v1/pools/{pool}")).value
+    if pool.get("kind") != "lun":
+        return pool
+    node = client.get(invocation.fill_path("/v1/nodes/{node}")).value["name"]
+    try:
+        users = {disk["vm_id"] for disk in _all_rows(client, "/v1/vm-disks", f"pool={pool['name']},kind=disk")}
+        vms = _all_rows(client, "/v1/vms", f"node={node},state=running")
+    except CliError:  # the fence has to stay possible
+        return pool | {"node": node, "pausing_vms": None}
+    return pool | {"node": node, "pausing_vms": [vm["name"] for vm in vms if vm["id"] in users]}
+
+
+def _all_rows(client: Client, path: str, conditions: str) -> list[dict[str, Any]]:
+    query = {"filter": conditions, "limit": 500}
+    page = client.get(path, query).value
+    rows = list(page["items"])
+    while page["next"]:
+        page = client.get(path, query | {"cursor": page["next"]}).value
+        rows += page["items"]
+    return rows
+
+
+def describe_fence(invocation: Invocation, pool: dict[str, Any]) -> list[str] | None:
+    """Name the VMs that a fence pauses."""
+    if "pausing_vms" not in pool:
+        return None
+    node, vms = pool["node"], pool["pausing_vms"]
+    if vms is None:
+        effect = f"All VMs of {node} with a disk in the pool pause. Their names could not be read."
+    elif vms:
+        effect = f"These VMs pause until then: {', '.join(vms)}"
+    else:
+        effect = f"No VM with a disk in the pool is known to run on {node}."
+    return [f"{node} cannot write to storage pool {pool['name']} until it is admitted again by itself.", effect]
+
+
+def note_sentence(invocation: Invocation, client: Client, console: Console, answer: Any) -> None:
+    """Say the sentence of a terminal below a plain table, whose fields do not tell what has become of the pool."""
+    if invocation.is_table and not console.stdout_is_tty and (answer.get("state") == "done" or answer.get("lun")):
+        from girginosvm.cli.display.answers import finished_sentence  # other answers do not need it
+
+        console.print_paragraphs([finished_sentence(answer, invocation, None)[0]])
 
 
 def warn_of_claim(invocation: Invocation, pool: dict[str, Any]) -> str:

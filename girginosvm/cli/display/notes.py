@@ -64,6 +64,12 @@ def request_notes(command: str, values: dict[str, Any]) -> list[str]:
         return [" ".join(sentences)] if sentences else []
     if command == "backup policy set" and values.get("time_zone") and not values.get("schedule_zone"):
         return ["--time-zone applies only to the retention. To open the window in local time, add --schedule-zone."]
+    if command in ("storage pool add", "storage pool set") and values.get("trust_abort"):
+        return [
+            "Warning: a fence does not reset the LUN. If the array does not wait for all writes of the fenced host, "
+            "a late write can damage a disk, and no test can rule that out. To take it back: "
+            f"girginosvm storage pool set {values.get('pool') or values['name']} --no-trust-abort"
+        ]
     if command == "project set" and "customer" in values:
         return [
             "If the project has left a customer, that customer can still log in to the guests until you rebuild them: "

@@ -35,6 +35,8 @@ _ERROR_INDENT: Final = 4
 _WITHOUT_SERVER: Final = ("agent-unreachable", "connection-lost", "locked-out", "too-many")
 # Fields whose released names would mislead as titles.
 _TITLES: Final = {"memory_used_mb": "memory_provisioned", "timeout_s": "limit_s"}
+# What the nodes of a pool have only if it is on a LUN, or encrypted.
+_OF_SOME_NODES: Final = ("paths", "paths_up", "encryption")
 
 
 class Console:
@@ -117,6 +119,8 @@ class Console:
 
             write_result(invocation.command["name"], shown, self.stdout, columns=columns, are_selected=are_selected)
         else:
+            if invocation.is_table and invocation.command["name"] in ("storage pool show", "vm show"):
+                shown = _without_empty_parts(shown)
             write(shown, form, self.stdout, columns=columns, terminal=self.stdout_is_tty)
         self.print_notes(value, invocation)
 
@@ -142,6 +146,18 @@ class Console:
             self.stdout.flush()
             for line in ("", *wrap_on_terminal(self.advise(note, False), 0, self.stderr_is_tty)):
                 self._write_message(line)
+
+
+def _without_empty_parts(value: dict[str, Any]) -> dict[str, Any]:
+    """Leave out of a pool or a VM what only other kinds of pools have."""
+    shown = dict(value)
+    for name in ("shared",) if value.get("kind") == "lun" else ("encryption",):  # Ceph and NFS stay as released
+        if isinstance(parts := value.get(name), dict):
+            shown[name] = format_cell(name, {key: part for key, part in parts.items() if part != []})
+    if nodes := value.get("nodes"):
+        unused = [name for name in _OF_SOME_NODES if all(node.get(name) in (None, "") for node in nodes)]
+        shown["nodes"] = [{name: item for name, item in node.items() if name not in unused} for node in nodes]
+    return shown
 
 
 def _shorten_update(status: dict[str, Any]) -> dict[str, Any]:

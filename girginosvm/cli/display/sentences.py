@@ -173,7 +173,8 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     "storage pool release": "The disks of {name} are empty again[, except on nodes that did not answer: {not_asked}].",
     "storage pool rm": {
         "keys=erased": "The storage pool {pool} was removed. Its keys are {keys}, and its disks are empty again.",
-        "lun": "The storage pool {pool} was removed. The nodes now release its LUN {lun}.",
+        "lun": "The storage pool {pool} was removed. Its LUN {lun} is emptied when all nodes have left it, unless it "
+        "has orphans. Old data is not overwritten.",
         "": "The storage pool {pool} was removed. Its directory or volume group stays.",
     },
     "storage pool unlock": "The storage pool {pool} is unlocked on {node}. That host unlocks it by itself again.",

@@ -100,6 +100,12 @@ STEPS: Final[dict[str, Steps]] = {
     "storage pool check": {"complete": "display.luns:readable_report"},
     "storage pool claim": {"warn": "display.luns:warn_of_claim"},
     "storage pool extend": {"prepare": "display.pool_disks:prepare"},
+    "storage pool fence": {
+        "preview": "display.luns:preview_fence",
+        "describe": "display.luns:describe_fence",
+        "add_notes": "display.luns:note_sentence",
+    },
+    **_each("storage pool", "rm unlock", {"add_notes": "display.luns:note_sentence"}),
     **_each("update", "apply rollback resume", {"run": "rolling.update:run"}),
     "vm backup files": {"run": "backup_files:run"},
     "vm backup restore": {

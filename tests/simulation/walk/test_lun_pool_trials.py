@@ -85,7 +85,7 @@ def test_each_refusal_names_its_cause_and_changes_nothing_even_with_wipe():
     async def sequence(run):
         link(run).change(data="xfs")
         await refused(run, "disk-not-empty", "has data (xfs)", wipe=False)
-        await refused(run, "pool-unavailable", "on h1, h2: it has no multipath device", lun=WWID[:-1] + "f")
+        await refused(run, "pool-unavailable", "on h1, h2: there is no multipath device", lun=WWID[:-1] + "f")
         for change, code, cause in (
             ({"lacks": ["reservations"]}, "pool-unsuitable", "on h1, h2: "),
             ({"lacks": ["type"]}, "pool-unsuitable", "no reservations of type 7"),
@@ -101,7 +101,7 @@ def test_each_refusal_names_its_cause_and_changes_nothing_even_with_wipe():
         for change, code, cause in (
             ({"is_mounted": True}, "pool-in-use", "mounted or open on h2"),
             ({"multipath_key": OTHER_KEY}, "pool-unsuitable", "on h2: multipathd has a reservation_key"),
-            ({"is_attached": False}, "pool-unavailable", "on h2: it has no multipath device"),
+            ({"is_attached": False}, "pool-unavailable", "on h2: there is no multipath device"),
         ):
             link(run, "h2").change_host(**change)
             await refused(run, code, cause)

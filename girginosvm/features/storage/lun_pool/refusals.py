@@ -19,7 +19,7 @@ def lun_in(survey: LunSurvey, wwid: str) -> FoundLun:
         raise HostError("pool-unsuitable", survey.problem)
     lun = next((each for each in survey.luns if each.wwid == wwid), None)
     if lun is None:
-        detail = phrase("it has no multipath device with the WWID {wwid}", wwid=wwid)
+        detail = phrase("there is no multipath device with the WWID {wwid}", wwid=wwid)
         hint = phrase("attach the LUN on each node, with multipath; then see: girginosvm storage lun list")
         raise HostError("pool-unavailable", detail, hint=hint)
     if not any(path.is_up for path in lun.paths):

@@ -208,7 +208,7 @@ def _find_conflicting_pool(tx: Tx, name: str, path: str) -> Pool | None:
     "DELETE /v1/pools/{pool}",
     cli="storage pool rm",
     permission="pool.delete",
-    summary="Remove a storage pool; its directory or volume group stays, unless it is encrypted",
+    summary="Remove a storage pool; its directory or volume group stays, unless it is encrypted or on a LUN",
     audit="remove storage pool {pool}",
     response=dict[str, str],
 )

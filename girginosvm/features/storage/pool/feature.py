@@ -81,7 +81,7 @@ MANIFEST: Final = Feature(
         "disk.delete-asked": "deletion of {name} was requested",
         "pool.accept-asked": "the replaced disk of storage pool {name} on {node} was accepted",
         "pool.added": "storage pool {name} was created at {path}",
-        "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
+        "pool.removed": "storage pool {name} was removed; its directory or volume group stays, unless it is on a LUN",
         "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",
         "disk.expired": "the time for keeping the retained disk {path} is over",
         "disk.deletions-withdrawn": "retained disks that were to be deleted stay, since a VM may have got them after "

@@ -30,7 +30,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     starts_without_quorum=True,
     event_messages={
-        "vm.clear-text": "VM {name} is in an encrypted pool, but this is stored in clear text: {parts}",
+        "vm.clear-text": "data of VM {name} leaves its encrypted pool, and is stored in clear text: {parts}",
         "pool.unlock-asked": "storage pool {name} is being unlocked on {node} with the cluster's key",
         "pool.erase-asked": "the encrypted storage pool {name} was removed; its nodes erase its keys",
     },

@@ -21,6 +21,7 @@ RESPONSES = {kind.action.cli: kind.action.response for kind in REGISTRY.actions}
 # What the command line adds to the answers of the API.
 LOOKED_UP = {"status", "reboot", "newest_snapshot", "new_name"}
 ADDED = {
+    "storage pool check": ("untried_because",),
     "backup scan": {"added", "removed", "marked"},
     "vm backup restore": {"vm"},
     "update apply": {"state"},

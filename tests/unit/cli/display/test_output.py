@@ -259,4 +259,5 @@ def test_every_list_command_has_default_columns() -> None:
     lists |= {"net test", "node disks", "cluster encryption status", "vm device list", "safeguard list"}
     lists |= {"alert rule list", "backup list", "image mirror list", "node network", "vm address list", "vm local"}
     lists |= {"quota default set", "quota default show", "image distribution list", "ssh-key list", "user passkey list"}
+    lists |= {"storage lun list"}
     assert lists | {"cpu-model list", "ha outages", "vm disk list", "vm snapshot list", "vm top"} == set(output.COLUMNS)

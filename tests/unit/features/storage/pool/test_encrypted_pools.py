@@ -231,7 +231,7 @@ async def test_answer_warns_only_if_data_of_an_encrypted_vm_gets_into_clear_text
         node.pool = made["pool"]
     answer = engine.run(command(run_vm(engine, node.pool), default))
     result = with_clear_text_warnings(engine.reader, Result(value=answer, index=engine.reader.applied_index))
-    expected = [f"VM web is in an encrypted pool, but this is stored in clear text: {words}"]
+    expected = [f"data of VM web leaves its encrypted pool, and is stored in clear text: {words}"]
     assert result.value.get("warnings", []) == (expected if words and is_encrypted else [])
 
 

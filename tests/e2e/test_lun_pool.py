@@ -107,11 +107,16 @@ def test_list_shows_the_empty_lun_with_the_paths_of_each_node(lab: Lab) -> None:
 
 def test_two_nodes_with_one_initiator_name_are_refused(lab: Lab) -> None:
     first, second = (node.kernel for node in lab.nodes.values())
-    second.shell(f"echo InitiatorName={first.initiator} >/etc/iscsi/initiatorname.iscsi")
+    card = "iscsiadm --mode iface --interface clone"
+    session = "iscsiadm -m node -T iqn.2027-01.test.lab:array --portal 10.90.1.100:3260,1 --interface clone"
+    second.shell(f"{card} --op new; {card} --op update --name iface.initiatorname --value {first.initiator}")
+    second.shell(f"{session} --op new; {session} --login")
     try:
+        second.wait_for_paths(3)
         assert first.initiator in lab.refusal(CREATE)
     finally:
-        second.shell(f"echo InitiatorName={second.initiator} >/etc/iscsi/initiatorname.iscsi")
+        second.shell(f"{session} --logout")
+        second.wait_for_paths(2)
 
 
 def test_lun_that_multipathd_would_register_is_refused(lab: Lab) -> None:

@@ -20,6 +20,7 @@ from typing import get_type_hints
 import pytest
 
 from girginosvm.hypervisor import drivers
+from girginosvm.hypervisor.lun.interface import Luns
 from tests.drivers.test_frozen_exports import FREEZE_FAILPOINTS
 from tests.drivers.test_host_network_changes import JOURNAL_FAILPOINTS
 from tests.drivers.test_package_upgrades import PACKAGE_FAILPOINTS
@@ -108,7 +109,7 @@ def expand_name(name: ast.expr) -> set[str]:
 
 
 def driver_failpoints() -> set[str]:
-    driver_types = get_type_hints(drivers.Host)
+    driver_types = get_type_hints(drivers.Host) | {"luns": Luns}  # a property, since it is imported at its first use
     return {point for name, driver in driver_types.items() for point in failpoint_names(driver, name)}
 
 

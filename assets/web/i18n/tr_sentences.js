@@ -114,6 +114,7 @@ export default {
   "{1} is installing packages; try again when it has ended": "{1} paket kuruyor; bitince yeniden deneyin",
   "no repository of this host has {1}": "bu sunucunun paket depolarında şunlar yok: {1}",
   "GRUB cannot boot a kernel once on this host. Set GRUB_DEFAULT=saved and GRUB_ENABLE_BLSCFG=true in /etc/default/grub, and run: grub2-mkconfig -o /boot/grub2/grub.cfg": "GRUB bu sunucuda bir çekirdeği tek seferlik başlatamıyor. /etc/default/grub dosyasında GRUB_DEFAULT=saved ve GRUB_ENABLE_BLSCFG=true ayarlayıp çalıştırın: grub2-mkconfig -o /boot/grub2/grub.cfg",
+  "cryptsetup failed with exit code {1}: {2}": "cryptsetup, {1} çıkış koduyla başarısız oldu: {2}",
   "dnf failed with exit code {1}: {2}": "dnf, {1} çıkış koduyla başarısız oldu: {2}",
   "dnf has reported success, but has not installed {1}. Look for tsflags in /etc/dnf/dnf.conf": "dnf başarılı olduğunu bildirdi, ancak şunları kurmadı: {1}. /etc/dnf/dnf.conf dosyasındaki tsflags ayarına bakın",
   "apt-get failed with exit code {1}: {2}": "apt-get, {1} çıkış koduyla başarısız oldu: {2}",

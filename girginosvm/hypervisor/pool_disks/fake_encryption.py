@@ -18,6 +18,10 @@ from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.pool_disks.unlocking import KEY_MISSING, EncryptedDisk
 
 
+def _failure(program: str, code: int, output: str) -> HostError:
+    return HostError("program-failed", f"{program} failed with exit code {code}: {output}")
+
+
 class FakeLuks:
     """The interface ``Luks``. The section ``luks`` has the header of each encrypted disk, by the ID of the disk."""
 
@@ -61,7 +65,7 @@ class FakeLuks:
     async def _require_key(self, disk: EncryptedDisk, key: str) -> None:
         await self._state.apply_faults("pool_disks.cryptsetup")
         if not await self.fits(disk, key):
-            raise HostError("program-failed", "cryptsetup failed with exit code 2: No key available")
+            raise _failure("cryptsetup", 2, "No key available")
 
     async def take_over(self, disk: EncryptedDisk) -> None:
         """See ``Luks``."""
@@ -70,7 +74,7 @@ class FakeLuks:
     async def activate(self, pool: str, disks: Sequence[EncryptedDisk]) -> None:
         """See ``Luks``."""
         if not all(header["is_open"] for header in self.headers(pool).values()):
-            raise HostError("program-failed", "vgchange failed with exit code 5: Refusing activation of partial LV")
+            raise _failure("vgchange", 5, "Refusing activation of partial LV")
         if (place := f"/dev/{group_of(pool)}") in self._state.section("unmounted"):
             self._places.mount(place)
 

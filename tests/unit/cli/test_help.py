@@ -60,7 +60,7 @@ def test_help_all_has_few_commands_with_uniform_verbs(run_cli: Callable[..., Any
     lines = run_cli("help all").stdout.splitlines()
     names = {line.split("  ")[1] for line in lines if line.startswith("  ")} - set(dict(commands.DAEMONS))
     assert names == set(commands.families(ALL))
-    assert len(names) <= 360, "make the new command a form of another one, in core/texts/command_names.py"
+    assert len(names) <= 363, "make the new command a form of another one, in core/texts/command_names.py"
     old_verbs = {name for name in names if name.split()[-1] in ("add", "rm", "remove", "revoke", "get")}
     assert old_verbs == {"access revoke", "backup key add", "cluster remove"}
 

@@ -35,9 +35,9 @@ def test_no_label_repeats(kind: Any) -> None:
 
 def test_chosen_fields_exist() -> None:
     for command, names in chosen_fields.FIELDS.items():
-        added = (
-            {"failover", "backups", "last_backup_at", "firewall", "ssh", "ssh_note"} if command == "vm show" else set()
-        )
+        added = set()
+        if command == "vm show":
+            added = {"failover", "backups", "last_backup_at", "firewall", "ssh", "ssh_note", "in_clear_text"}
         if command == "storage pool show":
             added = {*SharedPoolDetails.__struct_fields__, "tried_at"}
         assert set(names) - added <= set(FIELDS[command]), command

@@ -90,10 +90,12 @@ def test_completion_offers_next_word_of_command() -> None:
         "create",
         "delete",
         "extend",
+        "fence",
         "list",
         "release",
         "set",
         "show",
+        "unlock",
     ]
     assert offered("--root /x vm cr") == ["create"]
 

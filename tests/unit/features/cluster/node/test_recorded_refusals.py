@@ -81,6 +81,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replication.firmware.tpm_commands import ReportTpm
 from girginosvm.features.replication.firmware.uefi_commands import ReportUefiVariables
 from girginosvm.features.replication.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
+from girginosvm.features.replication.lun_access import admission_commands, fence_commands, volume_commands
 from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
 from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
@@ -92,6 +93,8 @@ from girginosvm.features.storage.health.commands import ReportStorageHealth
 from girginosvm.features.storage.image.commands import RecordImage, ReportImage
 from girginosvm.features.storage.image.distribution_commands import RecordDistributionImage
 from girginosvm.features.storage.image.iso_files import ReportIsoFile
+from girginosvm.features.storage.lun_pool.commands import BeginLunTrial, RecordInitiators, ReportLunPaths
+from girginosvm.features.storage.lun_pool.records import LunFigures
 from girginosvm.features.storage.pool.acceptance import ReportAcceptance
 from girginosvm.features.storage.pool.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.pool.expiry import ExpireDisks
@@ -283,6 +286,21 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportReplicaRemoved": lambda: ReportReplicaRemoved(vm="v", node=NODE),
     "ReportEncryption": lambda: ReportEncryption(node=NODE, generation=1),
     "ReportReplicationAddress": lambda: ReportReplicationAddress(node=NODE),
+    "BeginLunTrial": lambda: BeginLunTrial(wwid="3", work="w", node=NODE, name="p"),
+    "RecordInitiators": lambda: RecordInitiators(pool="p", node=NODE, names=()),
+    "ReportLunPaths": lambda: ReportLunPaths(
+        pool="p", node=NODE, figures=LunFigures(paths=1, paths_up=1, size_bytes=1, registrations=1)
+    ),
+    "BeginLunClaim": lambda: admission_commands.BeginLunClaim(node=NODE, pool="p", revision=1),
+    "ReportLunClaimed": lambda: admission_commands.ReportLunClaimed(node=NODE, pool="p", revision=1),
+    "BeginAdmission": lambda: admission_commands.BeginAdmission(node=NODE, pool="p"),
+    "ConfirmAdmission": lambda: admission_commands.ConfirmAdmission(node=NODE, pool="p", admission="a"),
+    "BeginLunFence": lambda: fence_commands.BeginLunFence(node=NODE, pool="p"),
+    "ReportLunFence": lambda: fence_commands.ReportLunFence(node=NODE, pool="p", admissions=()),
+    "RecordVolumes": lambda: volume_commands.RecordVolumes(node=NODE, pool="p", admission="a", paths=()),
+    "ReportVolumesEnded": lambda: volume_commands.ReportVolumesEnded(node=NODE, pool="p", volumes=()),
+    "TakeTurn": lambda: volume_commands.TakeTurn(node=NODE, pool="p", admission="a"),
+    "EndTurn": lambda: volume_commands.EndTurn(node=NODE, pool="p", number=1),
     "ReportUnlock": lambda: ReportUnlock(request="r", node=NODE),
     "ReportPoolEncryption": lambda: ReportPoolEncryption(name="p", node=NODE, host="h", host_key="file"),
     "ReportDiskWork": lambda: ReportDiskWork(operation="o", node=NODE),

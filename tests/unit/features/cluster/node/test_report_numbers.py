@@ -69,6 +69,12 @@ UNNUMBERED = {
     "ReportSelftestStep",  # a result is never replaced by the beginning of its step
     "ReportScan",  # names the log index of its request
     *("ReportFence", "ReportClientsEnded"),  # the state of a client never goes back
+    "ReportLunClaimed",  # names its revision, and only the first one counts
+    "ReportLunFence",  # names its admissions, whose state never goes back
+    "ReportVolumesEnded",  # names the log index of each row
+    "ReportLunPaths",  # is repeated until the database has it
+    "ReportPoolEncryption",  # is repeated until the database has it
+    "ReportUnlock",  # names its request, and only the first one counts
     "ReportSharedPart",  # has an epoch, and is repeated until the database agrees
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe

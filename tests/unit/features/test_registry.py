@@ -203,7 +203,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "shared_pool",
             *("shared_disks", "shared_disks"),  # a failover hurries both
             *("network-change", "encryption"),
-            "pool_encryption",
+            *("pool_encryption", "lun_access"),
         ],
         [
             "node",
@@ -263,6 +263,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "boot_wait",
             "stranded-backup-work",
             "vm-records",
+            "lun_pool",
         ],
     ]
 

@@ -29,6 +29,10 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("cli/recovery.py", "refusal['code']"): [],  # those of the server
     ("features/replication/shared_disks/recorder.py", "problem.code"): [],
     ("features/replication/lun_access/access.py", "problem.code"): [],
+    ("features/storage/lun_pool/preconditions.py", "refusal.code"): [],
+    ("features/storage/lun_pool/release.py", "problem.code"): [],
+    ("hypervisor/fake/lun/link.py", "code"): [],  # those of the real driver
+    ("hypervisor/lun/service.py", "answer.error_code"): [],  # those of its own process
     ("cli/signing/catalogue.py", "problem.code"): [],
     ("cli/rolling/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
     ("features/tenants/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers

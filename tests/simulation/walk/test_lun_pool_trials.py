@@ -7,6 +7,7 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.replication.lun_access import claim
 from girginosvm.features.storage.lun_pool.creation import add_lun_pool
 from girginosvm.features.storage.lun_pool.records import all_work
 from girginosvm.features.storage.lun_pool.steps import Step, do_step
@@ -176,6 +177,28 @@ def test_creation_that_ends_in_the_middle_is_undone(method, ending, monkeypatch)
             await run.do("wait", seconds=30)
             await run.settle()
         await assert_untouched(run)
+
+    run_sequence(sequence, node_count=3)
+
+
+@pytest.mark.parametrize("outcome", ["slow", "hangs", "fails"])
+def test_creation_waits_for_claim_and_admissions_only_while_they_make_progress(outcome, monkeypatch):
+    fence_all = claim.fence_all
+
+    async def fence_slowly(access, key):
+        await asyncio.sleep(1000 if outcome == "hangs" else 7)
+        await fence_all(access, key)
+        if outcome == "fails":
+            raise HostError("pool-unavailable", "no answer")
+
+    async def sequence(run):
+        with monkeypatch.context() as patch:
+            patch.setattr(claim, "fence_all", fence_slowly)
+            await create(run)
+            await asyncio.sleep(50)
+            rows = run.cluster.engine.rows("SELECT state FROM operation WHERE subject_id = ?", shown(run, "lun").id)
+        assert [row["state"] for row in rows] == ["done" if outcome == "slow" else "failed"]
+        await asyncio.sleep(1000 if outcome == "hangs" else 30)
 
     run_sequence(sequence, node_count=3)
 

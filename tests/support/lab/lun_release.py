@@ -1,7 +1,7 @@
 """Runs girginosvm with the LUN of a host in the lab: ``python -m tests.support.lab.lun_release agent``.
 
-The driver ``Luns`` runs in that host, and each active volume has a block device here. All else is as for users, but the
-node waits longer for its admission, and ``GIB_BYTES`` can make disks smaller: the array needs 8 s to zero a GiB.
+The driver ``Luns`` runs in that host, and each active volume has a block device here. All else is as for users, but
+``GIB_BYTES`` can make disks smaller: the array needs 8 s to zero a GiB.
 """
 
 from __future__ import annotations
@@ -122,13 +122,11 @@ def resize_device(path: str) -> None:
 def main() -> int:
     from girginosvm import __main__
     from girginosvm.daemon import supervisor
-    from girginosvm.features.replication.lun_access import access
     from girginosvm.features.vm.hardware import disks
     from girginosvm.features.vm.vm import service
     from girginosvm.hypervisor.lun import driver
 
     driver.HostLuns = lambda _: NodeLuns(os.environ[KERNEL_ADDRESS])
-    access.ADMISSION_WAIT_MS *= 3  # on a busy machine, each program that the driver starts there takes up to 1 s
     service.GIB = disks.GIB = int(os.environ.get(GIB_BYTES, disks.GIB))
     supervisor.own_command = lambda *arguments: [sys.executable, "-m", __spec__.name, *arguments]
     return __main__.main()

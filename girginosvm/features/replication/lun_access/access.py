@@ -20,7 +20,7 @@ from girginosvm.state.reader import Reader
 
 T = TypeVar("T")
 
-# Callers wait so long for an admission, counted from when this node has noticed that it needs one.
+# Callers wait so long for an admission, counted from its last step, or from when the need was noticed.
 ADMISSION_WAIT_MS: Final = 10_000
 _LOOK_AGAIN_S: Final = 1.0
 
@@ -54,7 +54,7 @@ class LunAccess:
         self.changes = Signal()  # of this object, and of the rows of the pool
         self.look = Signal()  # asks the watch to check the access now
         self.wanted_checks = self.done_checks = 0  # of all paths, for guests that an I/O error has paused
-        self._lost_at_ms = context.clock.monotonic_ms()
+        self._lost_at_ms = self._progress_ms = context.clock.monotonic_ms()
         self._blocks: set[asyncio.Timeout] = set()
 
     async def read(self, fetch: Callable[[Reader, SharedPool], T]) -> T:
@@ -101,6 +101,18 @@ class LunAccess:
         """Let callers wait for the next admission, since what has prevented it is gone."""
         self._lost_at_ms, self.problem = self.context.clock.monotonic_ms(), None
 
+    def note_progress(self) -> None:
+        """Let callers wait for the next step of a claim or an admission. An attempt after a failed one does not."""
+        if not self.is_admitted and (self.problem is None or self.problem.code == "pool-unclaimed"):
+            self._progress_ms = self.context.clock.monotonic_ms()
+
+    def time_left_s(self, deadline_ms: int) -> float:
+        """Return how much longer a caller waits. Raises HostError after its deadline, unless the work goes on."""
+        left_ms = max(deadline_ms, self._progress_ms + ADMISSION_WAIT_MS) - self.context.clock.monotonic_ms()
+        if left_ms <= 0:
+            raise self.not_admitted()
+        return left_ms / 1000
+
     async def wait_for_admission(self) -> str:
         """Return the address of this node's admission. Raises HostError with the cause if it has none in time."""
         node, clock = self.context.node, self.context.clock
@@ -113,9 +125,7 @@ class LunAccess:
             elif self.is_admitted:
                 self.look.send()
             deadline_ms = latest_ms if self.is_admitted else min(latest_ms, self._lost_at_ms + ADMISSION_WAIT_MS)
-            if (left_ms := deadline_ms - clock.monotonic_ms()) <= 0:
-                raise self.not_admitted()
-            await wait_for(change, left_ms / 1000)
+            await wait_for(change, self.time_left_s(deadline_ms))
 
     def not_admitted(self) -> HostError:
         """Return the error for work that cannot use the LUN now."""

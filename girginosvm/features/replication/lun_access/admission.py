@@ -61,6 +61,7 @@ async def close_gate(access: LunAccess) -> None:
         await access.end_blocks()
         await access.luns.wait_for_commands(access.wwid)
         if (await access.luns.gate(access.wwid)).state == "closed":  # one of those commands may have opened it
+            access.note_progress()
             return
 
 
@@ -174,12 +175,14 @@ async def register_key(access: LunAccess, key: str) -> None:
     """Register behind the closed gate, and return when the commands have ended."""
     await access.luns.register(access.wwid, key)
     await access.luns.wait_for_commands(access.wwid)
+    access.note_progress()
 
 
 async def require_marker(access: LunAccess, rows: Rows) -> None:
     """Raise HostError unless the LUN has the marker of this cluster."""
     found = (await access.luns.read_notes(access.wwid)).get(marker.NOTE, "")
     marker.require_marker(found, rows.marker, rows.pool.name)
+    access.note_progress()
 
 
 def host_key(access: LunAccess) -> str:

@@ -29,6 +29,7 @@ async def reset(access: LunAccess) -> None:
 async def read_back(access: LunAccess, own_key: str, keys: Collection[str]) -> LunReservation:
     """Raise HostError unless the array admits this node, and refuses these keys."""
     found = await access.luns.read_reservation(access.wwid)
+    access.note_progress()
     if found.type != RESERVATION_TYPE:
         detail = phrase("LUN {wwid} lacks a reservation of type 7, so it does not refuse other hosts", wwid=access.wwid)
         raise HostError("disk-not-fenced", detail)

@@ -150,7 +150,5 @@ class PoolWork:
         number, deadline_ms = access.wanted_checks, clock.monotonic_ms() + ADMISSION_WAIT_MS
         access.look.send()
         while access.done_checks < number:
-            if (left_ms := deadline_ms - clock.monotonic_ms()) <= 0:
-                raise access.not_admitted()
-            await wait_for(access.changes.next, left_ms / 1000)
+            await wait_for(access.changes.next, access.time_left_s(deadline_ms))
         await access.wait_for_admission()

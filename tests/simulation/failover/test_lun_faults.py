@@ -6,9 +6,12 @@ read old data, or if the VM is not protected after the repair.
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from girginosvm.core.errors import SafetyCheckFailed
+from girginosvm.core.storage.lun import LUN_PREFIX
 from girginosvm.features.backup.recovery.commands import RecoverVm
 from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
@@ -47,6 +50,25 @@ def test_vm_of_a_failed_host_fails_over_and_the_writes_of_that_host_fail_for_goo
         await cluster.run_for(15)
         assert not cluster.can_write(old)
         assert cluster.refused == (set() if failure == "power" else {old})
+
+    simulate(scenario)
+
+
+def test_new_node_reads_the_volume_group_once_between_the_takeover_and_the_start():
+    async def scenario(cluster, vm):
+        node, volumes = cluster.second, cluster.second.context.host.volumes
+        node.state.stalls.update({"luns.reset": 0.3, "luns.activate": 0.3})
+        observe, early = volumes.observe, []
+
+        async def count(path, only=None):
+            if path.startswith(LUN_PREFIX) and node not in cluster.guests(vm):
+                early.append(cluster.now_s)
+            return await observe(path, only)
+
+        with patch.object(volumes, "observe", count):
+            node.accuse(cluster.first)
+            await cluster.wait_for_service(vm, node, 20)
+        assert len(early) == 1
 
     simulate(scenario)
 

@@ -44,12 +44,14 @@ async def observe_host(
     only: Collection[str] | None = None,
     *,
     secondaries: Collection[str] = (),
+    busy: Collection[str] = (),
 ) -> HostState:
     """Observe the host once for all of these VMs. With ``only``, domains with other IDs and volumes of other VMs are
-    left out. DRBD is not asked for the sake of ``secondaries``, the VMs that are known to wait for a promotion."""
+    left out. DRBD is not asked for the sake of ``secondaries``, the VMs that are known to wait for a promotion. No pool
+    is asked for the sake of VMs that wait for a fence, or of ``busy`` ones, whose steps are running."""
     domains = {domain.id: domain for domain in await host.domains.observe(only)}
     volumes: set[str] = set()
-    replicated, files = await compute(len(vms), partial(_disk_paths, vms))
+    replicated, files = await compute(len(vms), partial(_disk_paths, vms, busy))
     for domain in domains.values():  # only the primary can open a DRBD disk, so a running guest proves that role
         paths = replicated.get(domain.id, ())
         if paths and domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
@@ -79,7 +81,7 @@ async def observe_host(
     return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools, frozenset(unreadable))
 
 
-def _disk_paths(vms: tuple[DesiredVm, ...]) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
+def _disk_paths(vms: tuple[DesiredVm, ...], busy: Collection[str]) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
     """Return the paths of replicated disks by VM, and those of the other disks by directory."""
     replicated: dict[str, list[str]] = {}
     files: dict[str, list[str]] = {}
@@ -87,9 +89,15 @@ def _disk_paths(vms: tuple[DesiredVm, ...]) -> tuple[dict[str, list[str]], dict[
         for disk in vm.disks:
             if disk.is_replicated:
                 replicated.setdefault(vm.id, []).append(disk.path)
-            else:
+            elif _is_planned_by_volumes(vm, busy):
                 files.setdefault(os.path.dirname(disk.path), []).append(disk.path)
     return replicated, files
+
+
+def _is_planned_by_volumes(vm: DesiredVm, busy: Collection[str]) -> bool:
+    """Return whether this round needs to know if the VM's volumes exist. A needless question delays a failover."""
+    only_waits = vm.awaits_fence and vm.reported_generation > 0 and not vm.deletion
+    return vm.task is not None or not (only_waits or vm.id in busy)
 
 
 async def _full_pools(

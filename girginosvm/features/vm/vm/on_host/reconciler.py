@@ -111,7 +111,7 @@ class VmReconciler:
         )
         self._context.log_clock.record_timestamp(log_time_ms)
         queue.item_errors.update(broken)
-        host = await self._observe(vms, queue, only)
+        host = await self._observe(vms, queue, only, active)
         known = {*others, *broken, *(vm.id for vm in vms)}
         self._unmanaged.update([domain for domain in host.domains.values() if domain.id not in known], only, queue)
         if only is None:
@@ -175,10 +175,12 @@ class VmReconciler:
             self._context.log.error("vm.bug", vm=vm.name, detail=repr(error))
             return None
 
-    async def _observe(self, vms: tuple[DesiredVm, ...], queue: WorkQueue, only: frozenset[str] | None) -> HostState:
+    async def _observe(
+        self, vms: tuple[DesiredVm, ...], queue: WorkQueue, only: frozenset[str] | None, active: frozenset[str]
+    ) -> HostState:
         self._step_executor.acceleration = (await kvm_status(self._context)).acceleration
         secondaries = own_takeovers(self._context).pending()
-        return await observe_host(self._context.host, vms, queue, only, secondaries=secondaries)
+        return await observe_host(self._context.host, vms, queue, only, secondaries=secondaries, busy=active)
 
     def _handle_hung_vm(self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str]) -> float:
         """Power a hung VM off if that is requested, and otherwise only report it. Returns the seconds until the next

@@ -100,6 +100,8 @@ def test_disk_moves_between_the_lun_and_a_directory(lab: LunLab, power: str) -> 
     for options in ("san --target h2", "default", "san", "default --target h1"):
         lab.cli(f"vm migrate web --to-pool {options}")
         assert lab.show("web")["disks"][0]["pool"] == options.split()[0]
+        is_due = (power, options) == ("running", "san")  # QEMU keeps the disk's reaction to errors
+        wait_until(lambda due=is_due: lab.show("web")["restart_needed"] == due, 30, f"the report after {options}")
     lab.cli("vm start web")
     assert lab.has_lost_no_record("web")
 

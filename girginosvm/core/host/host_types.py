@@ -209,6 +209,7 @@ class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed
     boot_targets: tuple[str, ...] = ()
     smbios_uuid: str = ""
     host_devices: tuple[str, ...] = ()  # by their addresses on the host
+    fails_at_fence: bool = False  # a disk has moved to a LUN below the guest, and still passes errors to it
 
 
 class MigrationSpec(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,6 +25,7 @@ from girginosvm.core.host.hung_domains import NOT_RESPONDING, not_responding
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.storage.kinds import LUN, kind_of
 from girginosvm.core.storage.write_gate import AWAITS_RECORD
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
@@ -388,7 +389,12 @@ class FakeDomains:
                 else disk
                 for disk in record.live.disks
             )
-            record.live = msgspec.structs.replace(record.live, disks=disks)
+            moved = [(old.path, new.path) for old, new in zip(record.live.disks, disks, strict=True) if old != new]
+            has_arrived = any(kind_of(old).fence == "none" and kind_of(new) is LUN for old, new in moved)
+            fails_at_fence = has_arrived or (
+                record.live.fails_at_fence and any(kind_of(disk.path) is LUN for disk in disks)
+            )
+            record.live = msgspec.structs.replace(record.live, disks=disks, fails_at_fence=fails_at_fence)
             record.pause("user")
             domains[spec.vm] = msgspec.to_builtins(record)
         self.backup_jobs.keep_bitmaps(spec.vm, {disk.path for disk in disks})

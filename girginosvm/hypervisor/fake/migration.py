@@ -176,7 +176,7 @@ class FakeMigrations:
         carried = self._domains.backup_jobs.carried_bitmaps(spec.vm)
         bitmaps = {new: carried[old] for old, new in spec.disks.items() if old in carried and format_of(new) == "qcow2"}
         sent = (
-            msgspec.structs.replace(domain, disks=disks),
+            msgspec.structs.replace(domain, disks=disks, fails_at_fence=False),
             {new: volumes.get(old, 0) for old, new in spec.disks.items()},
             self._domains.guests.save(spec.vm),
             self._domains.uptimes_s().get(spec.vm, 0),

@@ -33,7 +33,7 @@ from girginosvm.hypervisor.guest_probe.isolated_xml import add_isolated_nics
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_nested, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
 from girginosvm.hypervisor.passthrough.device_xml import add_host_devices, ordinary_interfaces, parse_host_devices
-from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
+from girginosvm.hypervisor.shared_disks.source_xml import fails_at_fence, set_disk_path, source_path
 from girginosvm.hypervisor.windows.platform_xml import add_windows_platform, parse_os
 from girginosvm.hypervisor.windows.sata import add_sata_ports
 
@@ -338,6 +338,7 @@ def parse_domain(
         host_devices=parse_host_devices(root),
         processor=parse_processor(root, has_guest=power in (PowerState.RUNNING, PowerState.PAUSED)),
         nested=parse_nested(root),
+        fails_at_fence=any(map(fails_at_fence, root.iterfind("devices/disk"))),
     )
 
 

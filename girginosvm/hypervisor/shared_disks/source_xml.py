@@ -42,6 +42,14 @@ def set_disk_path(disk: ET.Element, path: str) -> None:
         _set_options(driver, _PAUSE_ON_ERRORS, are_wanted=path.startswith("/dev/drbd") or fence != "none")
 
 
+def fails_at_fence(disk: ET.Element) -> bool:
+    """Return whether the fence of its whole host would give the guest I/O errors on this disk, instead of a pause.
+
+    A disk that has moved keeps its reaction to errors: QEMU takes that when it creates the device, and libvirt refuses
+    a change (``virDomainDiskChangeSupported``)."""
+    return kind_of(source_path(disk)).fence == "reservation" and disk.find("driver[@error_policy='stop']") is None
+
+
 def with_present_addresses(definition: str) -> str:
     """Return the XML of a domain or a disk with the present monitors and user of its pools on Ceph.
 

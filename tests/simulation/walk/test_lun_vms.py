@@ -159,6 +159,15 @@ async def test_vm_moves_to_another_pool_and_back(run, pool, target, is_running):
         await until(run, lambda: not run.cluster.engine.rows("SELECT 1 FROM vm_leftover"))
 
 
+@pytest.mark.parametrize(("cure", "fields"), [("RebootVm", {"force": True}), ("MigrateVm", {"target": "h2"})])
+@with_vm
+async def test_vm_that_has_moved_to_the_lun_on_its_own_node_waits_for_a_new_qemu(run, cure, fields):
+    await step(run, "MigrateVm", vm="web", pool="lun")
+    assert [run.find_vm(name).restart_needed for name in ("web", "db")] == [True, False]
+    await step(run, cure, vm="web", **fields)
+    assert not run.find_vm("web").restart_needed
+
+
 @soak
 @with_vm
 async def test_vm_that_has_moved_to_the_lun_returns_to_a_snapshot_in_its_former_disk(run):

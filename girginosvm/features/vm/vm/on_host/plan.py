@@ -403,7 +403,7 @@ def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tup
         "firmware": desired.firmware != domain.firmware,
         "processor": domain.processor and desired.processor.differ_from(domain.processor),
         "nested": domain.processor and _differs_in_nesting(desired, domain.processor.model, domain.nested),
-        "disks": {desired.seed_serial, *wanted.values()} - serials or is_swapped,
+        "disks": {desired.seed_serial, *wanted.values()} - serials or is_swapped or domain.fails_at_fence,
         "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
         "nics": {(nic.mac, nic.number in options.disconnected) for nic in desired.nics}
         - {(nic.mac, nic.mac in domain.disconnected_nics) for nic in domain.nics},

@@ -91,7 +91,9 @@ BENCHMARKS = {
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
     "ceph": "failovers, fences, migrations and new VMs on Ceph, beside virsh and virt-install",
-    "san": "a failover on a LUN, beside one by hand; the fence of 50 VMs; writes on a LUN and in an encrypted pool",
+    "san": "`lun` and `luks`",
+    "lun": "a failover on a LUN, beside one by hand; the fence of 50 VMs; writes, beside a plain logical volume",
+    "luks": "writes in an encrypted pool, beside LUKS by hand",
     "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
@@ -137,8 +139,8 @@ _WITHOUT_FOLDER = (
     ("transfer", disk_transfer),
     ("failover", failover),
     ("ceph", ceph),
-    ("san", san),
-    ("san", encrypted_pool),
+    ("lun", san),
+    ("luks", encrypted_pool),
     ("warm", warm_standby),
     ("firewall", firewall),
     ("backup", vm_backup),
@@ -158,6 +160,8 @@ def main() -> int:
     selected = tuple(filter(None, os.environ.get("ONLY", "").split(","))) or tuple(BENCHMARKS)
     if "portal" in selected:
         selected += ("tenants",)
+    if "san" in selected:
+        selected += ("lun", "luks")
     unknown = set(selected) - set(BENCHMARKS)
     if unknown:
         if selected != ("help",):

@@ -1,19 +1,21 @@
 """VMs on a real LUN: a failover beside the same commands by hand, the fence of a host with many VMs, and writes.
 
-`FAILOVERS=7` and `FENCED_VMS=50` are the defaults. The guests halt at once, since two cores cannot emulate that many.
+`FAILOVERS=5` and `FENCED_VMS=50` are the defaults. The guests halt at once, since two cores cannot emulate that many.
 Array and hosts run in User-Mode Linux, where a command takes longer than on a real host.
 """
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.lun.active_volumes import mapped_name
@@ -27,17 +29,25 @@ from tests.support.lab.lun_lab import WWID
 from tests.support.lab.lun_volume_device import FILES
 from tests.support.lab.namespaces import wait_until
 from tests.support.lab.warm_standbys import has_warm_standby
-from tests.support.vm_pair import request_until_accepted, wait_for_end
 
-FAILOVERS = int(os.environ.get("FAILOVERS", "7"))
+FAILOVERS = int(os.environ.get("FAILOVERS", "5"))
 FENCED_VMS = int(os.environ.get("FENCED_VMS", "50"))
 FAILOVERS_OF_MANY = 2
 WRITE_RUNS = 9
+PARALLEL_CREATIONS = 8
 DISK_BYTES = 4 * MIB
 # The size of a write, how many are sent at once, and how many in a run.
-WRITES = ((4096, 1, 1000), (4096, 16, 2000), (MIB, 4, 100))
+WRITES = ((4096, 1, 400), (4096, 16, 800), (MIB, 4, 40))
 _SYSTEM_ID = 'global/system_id_source="lvmlocal" local/system_id="girginosvm-lun"'
 _HALT = b"\xfa\xf4\xeb\xfd"  # cli, hlt, and a jump back to it
+
+
+class Stages(NamedTuple):
+    """The ms from the first decision of a failover."""
+
+    fenced: float  # to the end of the last fence
+    active: float  # to the first active volume
+    running: float  # to the first running vCPU
 
 
 def measure() -> None:
@@ -50,14 +60,16 @@ def _measure_in_target_system() -> None:
             host.spawn("virsh", "event", "--loop", "--timestamp", "--event", "lifecycle", log=failover.EVENTS_LOG)
         _upload_image(cluster)
         vms = _create_vms(cluster, range(1), "h1", "h2")
-        running_ms, fence_ms = zip(*(_fail_over(cluster, vms) for _ in range(FAILOVERS)), strict=True)
+        fence_ms, active_ms, running_ms = zip(*(_fail_over(cluster, vms) for _ in range(FAILOVERS)), strict=True)
         by_hand_ms = _fail_over_by_hand(cluster, vms[0])
         label = f"from the decision of a failover to a running vCPU, {FAILOVERS} runs"
         _compare(label, running_ms, "sg_persist, sg_reset, lvchange, virsh start", by_hand_ms, "ms")
+        print_row("  to the end of the fence", format_range(fence_ms, "ms"))
+        print_row("  to the active volume", format_range(active_ms, "ms"))
         node, standby = _wait_until_protected(cluster, vms)
         _measure_writes(cluster.nodes[node], _disk_of(cluster, vms[0]))
         vms += _create_vms(cluster, range(1, FENCED_VMS), node, standby)
-        many_ms = [_fail_over(cluster, vms)[1] for _ in range(FAILOVERS_OF_MANY)]
+        many_ms = [_fail_over(cluster, vms).fenced for _ in range(FAILOVERS_OF_MANY)]
         label = f"from the decision to the fence of a host with {FENCED_VMS} VMs, {FAILOVERS_OF_MANY} runs"
         _compare(label, many_ms, "with one VM", fence_ms, "ms")
 
@@ -76,11 +88,14 @@ def _upload_image(cluster: LunCluster) -> None:
 
 def _create_vms(cluster: LunCluster, numbers: range, node: str, standby: str) -> list[str]:
     options = {"image": "halt", "memory_mb": 64, "node": node, "pool": cluster.pool, "network": "lab"}
-    vms = [cluster.run("/v1/vms", name=f"vm{number}", **options)["vm"] for number in numbers]
-    answers = [request_until_accepted(cluster.api, f"/v1/vms/{vm}/replicas", target=standby) for vm in vms]
-    if failed := [end for answer in answers if (end := wait_for_end(cluster.api, answer))["state"] != "done"]:
-        raise RuntimeError(f"a VM was not protected: {failed[0]}")
-    return vms
+
+    def create(number: int) -> str:
+        vm = cluster.run("/v1/vms", name=f"vm{number}", **options)["vm"]
+        cluster.run(f"/v1/vms/{vm}/replicas", target=standby)
+        return str(vm)
+
+    with ThreadPoolExecutor(PARALLEL_CREATIONS) as threads:
+        return list(threads.map(create, numbers))
 
 
 def _disk_of(cluster: LunCluster, vm: str) -> str:
@@ -99,8 +114,7 @@ def _wait_until_protected(cluster: LunCluster, vms: list[str]) -> tuple[str, str
     return facts["node"], facts["standby"]
 
 
-def _fail_over(cluster: LunCluster, vms: list[str]) -> tuple[float, float]:
-    """Return the ms from the first decision to the first running vCPU, and to the end of the last fence."""
+def _fail_over(cluster: LunCluster, vms: list[str]) -> Stages:
     old, standby = _wait_until_protected(cluster, vms)
     cluster.failed = old
     time.sleep(failover.SETTLE_S)
@@ -114,20 +128,27 @@ def _fail_over(cluster: LunCluster, vms: list[str]) -> tuple[float, float]:
 
     decisions = cluster.wait_for(f"/v1/ha/history?limit={len(vms)}", are_running)["items"]
     decided_s = min(seconds_after(row["at"], fault_s) for row in decisions)
-    fenced_s = max(_end_of_fence_s(cluster.nodes[name].calls_file, fault_s) for name in cluster.other_nodes(old))
+    calls = {name: _calls_since(cluster.nodes[name].calls_file, fault_s) for name in cluster.other_nodes(old)}
+    fenced_s = max(map(_end_of_fence_s, calls.values()))
+    active_s = min(ended for _, ended, method in calls[standby] if method == "activate")
     running_s = failover.resumed_after_s(cluster.hosts[standby], fault_s)
     if not decided_s < fenced_s:
         raise RuntimeError("no node has fenced the host")
     cluster.switch.restore_links()
     wait_until(lambda: len(cluster.array.keys()) == 3, 240, f"the admission of {old}")
-    return 1000 * (running_s - decided_s), 1000 * (fenced_s - decided_s)
+    return Stages(*(1000 * (seconds - decided_s) for seconds in (fenced_s, active_s, running_s)))
 
 
-def _end_of_fence_s(calls_file: Path, fault_s: float) -> float:
-    """When a node has read the reservation back after its last reset; 0 if it has sent none since the fault."""
+def _calls_since(calls_file: Path, fault_s: float) -> list[tuple[float, float, str]]:
+    """Beginning, end and name of a node's calls of ``Luns``, in seconds since the fault."""
     lines = (line.split() for line in calls_file.read_text().splitlines())
-    calls = [(float(began) - fault_s, float(ended) - fault_s, method) for began, ended, method in lines]
-    reset_s = max((ended for began, ended, method in calls if method == "reset" and began > 0), default=0)
+    calls = ((float(began) - fault_s, float(ended) - fault_s, method) for began, ended, method in lines)
+    return [call for call in calls if call[0] > 0]
+
+
+def _end_of_fence_s(calls: list[tuple[float, float, str]]) -> float:
+    """When a node has read the reservation back after its last reset; 0 if it has sent none."""
+    reset_s = max((ended for _, ended, method in calls if method == "reset"), default=0)
     return reset_s and min(ended for began, ended, method in calls if method == "read_reservation" and began > reset_s)
 
 
@@ -155,6 +176,7 @@ def _fail_over_by_hand(cluster: LunCluster, vm: str) -> list[float]:
     durations_ms = []
     for _ in range(FAILOVERS):
         node.host.run("sh", "-c", f"virsh destroy {vm}; kill -9 $(readlink {link} | cut -d/ -f3); rm {link} {disk}")
+        asyncio.run(node.kernel.luns.keep_open(()))
         node.kernel.shell(f"dmsetup remove --retry {mapped_name(disk)}; {settle}")
         began = time.perf_counter()
         node.kernel.shell(commands)

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import queue
 import time
+import weakref
 from collections.abc import Callable, Hashable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -147,6 +149,15 @@ class ReaderPool:
         self._inline_deadline_s = 0.0
         self._cache: dict[Hashable, Any] = {}
         self._cache_version = -1
+        self._patient_tasks: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()
+
+    def lift_deadline(self) -> None:
+        """Let all further reads of the current task take as long as they need. Tasks that it starts keep the deadline.
+
+        For a task whose failure would end the process: on a busy host, any read can wait longer than its deadline.
+        """
+        if task := asyncio.current_task():
+            self._patient_tasks.add(task)
 
     async def prepare(self) -> None:
         """Do the work that is needed once below the newest feature level, without a deadline.
@@ -204,6 +215,8 @@ class ReaderPool:
         threads.
         """
         loop = asyncio.get_running_loop()
+        if asyncio.current_task() in self._patient_tasks:
+            return await loop.run_in_executor(self._threads, self._run_in_thread, fetch, math.inf)
         deadline = time.monotonic() + deadline_s
         too_slow = Unavailable(
             "read-slow",

@@ -117,6 +117,7 @@ def test_vm_runs_confined_again_after_a_power_failure(host: NewDebianHost) -> No
     host.run("systemctl", "is-active", "girginosvm")
     assert_confined(host, "copy")
     wait_for_counts(host, "copy", more_than=len(wait_for_counts(host, "copy")))
+    assert host.run("systemctl", "show", "--property=NRestarts", "girginosvm").stdout == "NRestarts=0\n"
 
 
 def test_apparmor_has_denied_nothing_and_a_denial_would_be_seen(host: NewDebianHost) -> None:

@@ -159,6 +159,7 @@ class Agent:
         self._stop.set()
 
     async def _serve(self, group: asyncio.TaskGroup) -> None:
+        self._readers.lift_deadline()
         await self._changes.get()  # the first message: the Raft process has the database and the member id ready
         self._database = self._database_inode()
         if self._config.path("join", "ready").exists():  # the previous run ended before the staged state was used

@@ -48,6 +48,7 @@ class ChangeFeed:
 
         Takes all queued changes at once, so that each receiver is woken up once for all of them.
         """
+        self._readers.lift_deadline()
         while True:
             changes = [await self._changes.get()]
             while not self._changes.empty():

@@ -24,6 +24,7 @@ from tests.support.lab.new_debian_system import BOOT_OPTIONS, new_debian, system
 
 TIMEOUT_S: Final = 900
 _CURL: Final = ("curl", "-sS", "--fail-with-body", "--unix-socket", "/run/girginosvm/agent.sock")
+_SLOW_READS: Final = 3
 _SETTING: Final = "GIRGINOSVM_KVM_TEST_TIMEOUT=120"
 _PATIENCE: Final = (
     f"[Service]\nWatchdogSec=0\nTimeoutStartSec=infinity\nRuntimeMaxSec=infinity\nEnvironment={_SETTING}\n"
@@ -85,10 +86,16 @@ class NewDebianHost(BootedHost):
         return self.run("env", _SETTING, "girginosvm", *arguments, check=check, stdin=stdin, timeout=TIMEOUT_S)
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
-        """Return an answer of the API. An error raises LabError."""
+        """Return an answer of the API. An error raises LabError. A read that was too slow is repeated, as it asks."""
         curl = [*_CURL, "-X", method]
         if body is not None:
             curl += ["--json", json.dumps(body)]
+        for _ in range(_SLOW_READS if method == "GET" else 0):
+            answer = self.run(*curl, f"http://node{path}", check=False, timeout=TIMEOUT_S)
+            if not answer.returncode:
+                return json.loads(answer.stdout)
+            if '"code":"read-slow"' not in answer.stdout:
+                raise LabError(f"{method} {path}: exit {answer.returncode}\n{answer.stdout}{answer.stderr}")
         return json.loads(self.run(*curl, f"http://node{path}", timeout=TIMEOUT_S).stdout or "null")
 
     def operate(self, method: str, path: str, body: Any = None) -> Any:

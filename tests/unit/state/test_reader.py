@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import NotFound, Unavailable
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.reader import Reader, ReaderPool
 
@@ -137,3 +138,10 @@ def test_fetch_all_returns_rows_as_dictionaries(tmp_path: Path) -> None:
     assert dbs.fetch_all(db, "SELECT a FROM t") == []
     db.execute("INSERT INTO t VALUES (1), (2)")
     assert dbs.fetch_all(db, "SELECT a, a + 1 AS b FROM t ORDER BY a") == [{"a": 1, "b": 2}, {"a": 2, "b": 3}]
+
+
+async def test_lifted_deadline_counts_for_its_own_task_only(database: Database) -> None:
+    database.readers.lift_deadline()
+    assert await database.readers.read(database.count(300_000), deadline_s=0) == 300_000
+    with pytest.raises(Unavailable, match="took longer than 0 s"):
+        await asyncio.create_task(database.readers.read(database.count(300_000), deadline_s=0))

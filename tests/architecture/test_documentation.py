@@ -62,6 +62,12 @@ def test_links_and_commands_are_valid(page: Path) -> None:
         assert is_daemon or commands.match_command((*COMMANDS, *commands.LOCAL_COMMANDS), words)[0], words
 
 
+def test_links_of_the_changelog_are_valid() -> None:
+    page = ROOT / "CHANGELOG.md"
+    links = re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", page.read_text(encoding="utf-8"))
+    assert [link for link in links if not is_valid_link(page, *link)] == []
+
+
 def test_index_lists_every_page() -> None:
     listed = set(re.findall(r"\]\(([a-z/-]+\.md)\)", (DOCS / "README.md").read_text("utf-8")))
     pages = {page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md") if page.parent.name != "adr"}

@@ -212,11 +212,11 @@ async def _require_unused(pool: str, disks: Sequence[Examined]) -> list[str]:
 async def _erase(disks: Sequence[Examined]) -> None:
     for each in disks:
         if each.stamp and each.stamp.is_encrypted:
-            await _try("lvmdevices", "--deldev", each.data_path)
+            await _try("lvm", "lvmdevices", "--deldev", each.data_path)
             await luks.close(each.stamp.uuid)
     await asyncio.to_thread(writes.erase_all, disks)
     for each in disks:
-        await _try("lvmdevices", "--deldev", each.path)
+        await _try("lvm", "lvmdevices", "--deldev", each.path)
 
 
 async def _try(*command: str) -> None:

@@ -49,7 +49,7 @@ async def list_in_devices_file(paths: Sequence[str]) -> None:
         listed = await asyncio.to_thread(_DEVICES_FILE.read_text, errors="replace")
         for path in paths:
             if Path(path).name not in listed:
-                await run("lvmdevices", "--adddev", path)
+                await run("lvm", "lvmdevices", "--adddev", path)  # Debian has no program of that name
 
 
 async def volumes_with_data(group: str, paths: Sequence[str]) -> list[str]:

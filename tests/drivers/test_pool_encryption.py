@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.hypervisor.fake.host import FakeHost
+from girginosvm.hypervisor.pool_disks.host_keys import KeyFiles
 from tests.support import pool_encryption_scenario as scenario
 from tests.support import pool_power_scenario
 from tests.support.lab.kernel_cluster import build_guest
@@ -31,6 +32,14 @@ async def test_fake_host_passes_the_common_steps(tmp_path: Path) -> None:
     for step in scenario.COMMON_STEPS:
         await step(bench)
     assert await host.pool_disks.survey({}) == before
+
+
+def test_deletion_of_a_key_also_erases_one_whose_write_was_interrupted(tmp_path: Path) -> None:
+    (directory := tmp_path / "var/lib/girginosvm/pool-keys").mkdir(parents=True)
+    for name in ("vms.tpm", "vms.key.new", "other.key"):
+        (directory / name).write_text("1" * 64)
+    KeyFiles(tmp_path).delete("vms")
+    assert [file.name for file in directory.iterdir()] == ["other.key"]
 
 
 @pytest.fixture(scope="module")

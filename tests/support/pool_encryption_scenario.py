@@ -7,10 +7,12 @@ with the serial numbers data1 and data2, and prints a line of JSON for each.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shutil
 import time
 import traceback
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -118,6 +120,25 @@ async def require_locked(bench: EncryptedBench, words: str) -> None:
         await refused(call, f"{words}; to unlock it, run: THE COMMAND")
 
 
+@contextlib.contextmanager
+def full_system_disk(*, has_key: bool) -> Iterator[None]:
+    """Hide the host's keys below a file system that has no room, with or without a copy of them."""
+    files = {file: file.read_bytes() for file in KEYS.glob("*")} if has_key else {KEYS / "filler": b"x"}
+    shell(f"mkdir -p -m 700 {KEYS}; mount -t tmpfs -o size={4 * len(files)}k full {KEYS}")
+    try:
+        for file, content in files.items():
+            file.write_bytes(content)
+        yield
+    finally:
+        shell(f"umount {KEYS}")
+
+
+async def full_system_disk_leaves_the_disk_empty(bench: EncryptedBench) -> None:
+    with full_system_disk(has_key=False):
+        await refused(bench.build(bench.first, request="full"), "No space left")
+        assert (await bench.reasons(), bench.driver.pools_with_keys()) == (["", ""], [])
+
+
 async def failure_of_lvm_leaves_the_disk_empty(bench: EncryptedBench) -> None:
     with failing("vgcreate", HostError("program-failed", "no lock")):
         await refused(bench.build(bench.first, request="failed"), "no lock")
@@ -162,6 +183,15 @@ async def discards_pass_through_and_only_the_tpm_has_the_key(bench: EncryptedBen
 async def boot_unlocks_the_pool_without_the_cluster(bench: EncryptedBench) -> None:
     assert (await bench.boot(replace(CLUSTER, keys=()))).is_ready
     assert await bench.has_volume()
+
+
+async def full_system_disk_changes_neither_the_key_nor_the_disk(bench: EncryptedBench) -> None:
+    with full_system_disk(has_key=False):
+        await refused(bench.driver.enrol(CLUSTER), "No space left")
+    with full_system_disk(has_key=True):
+        await refused(bench.driver.enrol(CLUSTER), "No space left")
+        state = await bench.boot()
+    assert (state.host_key, state.is_ready, state.lacks_cluster_key) == ("tpm", True, False), state
 
 
 async def changed_tpm_locks_the_pool_until_the_key_of_the_cluster_is_used(bench: EncryptedBench) -> None:
@@ -247,11 +277,13 @@ async def release_erases_the_headers_and_the_key(bench: EncryptedBench) -> None:
 
 
 STEPS = (
+    full_system_disk_leaves_the_disk_empty,
     failure_of_lvm_leaves_the_disk_empty,
     creation_is_interrupted_at_each_step,
     pool_takes_a_volume,
     discards_pass_through_and_only_the_tpm_has_the_key,
     boot_unlocks_the_pool_without_the_cluster,
+    full_system_disk_changes_neither_the_key_nor_the_disk,
     changed_tpm_locks_the_pool_until_the_key_of_the_cluster_is_used,
     second_disk_is_encrypted_too,
     lost_key_is_noticed_while_the_pool_works_and_locks_it_at_the_boot,
@@ -263,6 +295,8 @@ STEPS = (
     release_erases_the_headers_and_the_key,
 )
 _ONLY_REAL = (
+    full_system_disk_leaves_the_disk_empty,
+    full_system_disk_changes_neither_the_key_nor_the_disk,
     failure_of_lvm_leaves_the_disk_empty,
     creation_is_interrupted_at_each_step,
     discards_pass_through_and_only_the_tpm_has_the_key,

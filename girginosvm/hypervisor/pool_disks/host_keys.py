@@ -65,7 +65,9 @@ class KeyFiles:
     def delete(self, pool: str) -> None:
         """See ``HostKeys``."""
         for place in _SUFFIXES:
-            _shred(self._file(pool, place))
+            file = self._file(pool, place)
+            _shred(file.with_name(f"{file.name}.new"))  # left by a crash or a full disk
+            _shred(file)
 
     def _write(self, pool: str, place: KeyPlace, content: bytes) -> None:
         file = self._file(pool, place)

@@ -1,6 +1,6 @@
-"""A guest in an encrypted pool and one in a plain pool, on a booted host with a TPM and the units of the RPM.
+"""A guest in an encrypted pool, on a booted host with a TPM and the units of the RPM.
 
-The tests build on each other.
+The tests build on each other. ``drivers/test_pool_encryption.py`` compares the raw disk with a plain pool's.
 """
 
 from __future__ import annotations
@@ -27,13 +27,16 @@ CURL = ("curl", "-sS", "--fail-with-body", "--max-time", "300", "--unix-socket",
 LOCK = """systemctl stop girginosvm
 for domain in $(virsh list --name); do virsh destroy $domain; done
 udevadm settle; vgchange --activate n gvm-safe; cryptsetup close /dev/mapper/gvmcrypt-*"""
+TAKE_LETTER = """log=/var/lib/girginosvm/serial/*.log
+until grep -qs '[WF]$' $log; do sleep 3; done
+tail -c 1 $log; truncate --size 0 $log; sync $log"""
 
 
 def wait_for(host: TpmServiceHost, path: str, condition: Callable[[Any], object]) -> Any:
     answers: list[Any] = []
 
     def is_reached() -> object:
-        time.sleep(2)  # each start of curl takes the only processor from the node
+        time.sleep(8 if answers else 0)  # each start of curl takes the only processor from the node
         answers.append(host.get(path))
         return answers[-1] and "code" not in answers[-1] and condition(answers[-1])
 
@@ -44,19 +47,17 @@ def wait_for(host: TpmServiceHost, path: str, condition: Callable[[Any], object]
     return answers[-1]
 
 
-def operate(host: TpmServiceHost, method: str, path: str, **body: Any) -> Any:
+def operate(host: TpmServiceHost, method: str, path: str, **body: Any) -> None:
     options = ("-X", method, *(("--json", json.dumps(body)) if body else ()))
     answer = json.loads(host.run(*CURL, *options, f"http://node{path}", timeout=TIMEOUT_S).stdout)
     operation = wait_for(host, f"/v1/operations/{answer['operation']}", lambda reply: reply["state"] != "running")
     assert operation["state"] == "done", operation
-    return answer
 
 
-def wait_for_guest(host: TpmServiceHost, name: str, letter: str) -> None:
-    """Wait until the guest has last shown this letter. Then empty its log, so that the next start has to show one."""
-    log = f"/var/lib/girginosvm/serial/{wait_for(host, f'/v1/vms/{name}', bool)['id']}.log"
-    wait_for(host, f"/v1/vms/{name}", lambda _: host.run("cat", log, check=False).stdout.endswith(letter))
-    host.run("sh", "-ec", f"truncate --size 0 {log}; sync")
+def wait_for_guest(host: TpmServiceHost, letter: str) -> None:
+    """Wait until the guest has shown a letter, which must be this one. Then empty its log for its next start."""
+    assert host.run("sh", "-ec", TAKE_LETTER, timeout=TIMEOUT_S).stdout == letter
+    print(time.strftime("%X"), "the guest has shown", letter)
 
 
 @pytest.fixture(scope="module")
@@ -66,7 +67,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TpmServiceHost]:
         (host,) = lab.hosts
         assert isinstance(host, TpmServiceHost)
         host.install()
-        host.run("systemctl", "start", "girginosvm", timeout=TIMEOUT_S)
+        host.enable_agent()
         wait_for(host, "/v1/pools", lambda reply: reply["items"] and reply["items"][0]["capacity_bytes"])
         host.run("sh", "-ec", "base64 -d >/root/guest.qcow2", stdin=image)
         upload = ("-H", "Content-Type: application/octet-stream", "--data-binary", "@/root/guest.qcow2")
@@ -76,25 +77,21 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TpmServiceHost]:
         yield host
 
 
-def test_marker_of_a_guest_is_on_the_raw_disk_only_without_encryption(host: TpmServiceHost) -> None:
-    for pool, disk in (("safe", "data1"), ("plain", "data2")):
-        operate(host, "POST", "/v1/pools", name=pool, disks=[disk], encrypt=pool == "safe")
-        operate(host, "POST", "/v1/vms", name=pool, pool=pool, image="marker", memory_mb=64, disk_gb=1)
-        wait_for_guest(host, pool, "W")
+def test_marker_of_a_guest_is_on_its_volume_but_not_on_the_raw_disk(host: TpmServiceHost) -> None:
+    operate(host, "POST", "/v1/pools", name="safe", disks=["data1"], encrypt=True)
+    operate(host, "POST", "/v1/vms", name="safe", pool="safe", image="marker", memory_mb=64, disk_gb=1)
+    wait_for_guest(host, "W")
+    host.run("sh", "-ec", "dd if=$(ls /dev/gvm-safe/*-0) of=/dev/vdb bs=4k count=1 iflag=direct conv=fsync")
     assert [raw_disk_has(host.state / f"{name}.raw", MARKER) for name in ("data1", "data2")] == [False, True]
     assert raw_disk_has(host.state / "data1.raw", b"LUKS\xba\xbe")
-    assert [host.get(f"/v1/vms/{name}")["encryption"] for name in ("safe", "plain")] == [
-        {"key": "tpm", "clear_text": [], "clear_text_said": []},
-        None,
-    ]
+    assert host.get("/v1/vms/safe")["encryption"] == {"key": "tpm", "clear_text": [], "clear_text_said": []}
 
 
 def test_guest_finds_its_marker_after_a_power_failure(host: TpmServiceHost) -> None:
     """Fails if the host does not unlock the pool and start the guest by itself."""
     host.power_off()
     host.start()
-    host.run("systemctl", "start", "girginosvm", timeout=TIMEOUT_S)
-    wait_for_guest(host, "safe", "F")
+    wait_for_guest(host, "F")
 
 
 def test_cleared_tpm_locks_the_pool_until_the_named_command_is_run(host: TpmServiceHost) -> None:
@@ -104,8 +101,8 @@ def test_cleared_tpm_locks_the_pool_until_the_named_command_is_run(host: TpmServ
     assert "the TPM does not release" in node["problem"]
     assert node["problem"].endswith("girginosvm storage pool unlock safe --node h1")
     operate(host, "POST", "/v1/pools/safe/unlock", node="h1")
+    wait_for_guest(host, "F")
     assert [(each["encryption"], each["problem"]) for each in host.get("/v1/pools/safe")["nodes"]] == [("tpm", "")]
-    wait_for_guest(host, "safe", "F")
 
 
 def test_deleted_pool_leaves_no_header_and_no_key(host: TpmServiceHost) -> None:

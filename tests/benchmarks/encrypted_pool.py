@@ -9,6 +9,7 @@ import asyncio
 import re
 import subprocess
 import sys
+from itertools import cycle, islice
 from statistics import median
 
 from girginosvm.core.host.host_types import VolumeSpec
@@ -22,10 +23,10 @@ from tests.benchmarks.result_table import format_range, print_row, ratio
 from tests.support.lab.kernel_host import DATA_DISKS, KernelHosts
 from tests.support.lab.lab_node import CHECKOUT
 
-RUNS = 7
+RUNS = 9
 VOLUME_MIB = 16
 # The size of a write, how many are sent at once, and how many in a run.
-WRITES = ((4096, 1, 400), (4096, 16, 800), (MIB, 4, 12))
+WRITES = ((4096, 1, 1000), (4096, 16, 2000), (MIB, 4, 32))
 OURS, BY_HAND = "/dev/gvm-safe/0194a1b2-7c3d-7e4f-8a5b-6c7d8e9f0a1b-0", "/dev/hand/disk"
 # The derivation of the key costs time only when the disk is unlocked.
 _SET_UP_BY_HAND = f"""
@@ -50,7 +51,7 @@ def _measure_in_target_system() -> None:
         for size, depth, count in WRITES:
             rates: dict[str, list[float]] = {OURS: [], BY_HAND: []}
             options = f"-w -f raw -t none -i native -s {size} -d {depth} -c {count}".split()
-            for path in [*rates] * RUNS:
+            for path in islice(cycle((OURS, BY_HAND, BY_HAND, OURS)), 2 * RUNS):  # neither is always the first
                 seconds = re.findall(r"in ([\d.]+) seconds", host.run("qemu-img", "bench", *options, path).stdout)[0]
                 rates[path].append(count * size / MIB / float(seconds))
             ours, by_hand = rates.values()

@@ -10,6 +10,7 @@ import { writeButton } from "../../components/write_buttons.js";
 import { get, send } from "../../http.js";
 import { bytes, loadTexts, t } from "../../i18n.js";
 import { rowsOf, watch } from "../../store.js";
+import { scannedChoice } from "./scanned_choice.js";
 
 await loadTexts("shared");
 
@@ -48,43 +49,27 @@ async function releaseDisks(name, onEnd) {
 }
 
 /** Disks are sent by their IDs, so that the choice holds if a host renames its disks. */
-function diskControl({ id, oninput }) {
-  const input = h("div", { id, role: "group", tabindex: "-1", "aria-label": t("field.empty-disks"), oninput });
-  const scanButton = smallButton(t("emptydisks.again"), load);
-  const read = () => [...input.querySelectorAll("input:checked")].map((box) => box.value);
-
-  function row(disk, chosen) {
-    const [value, isEmpty] = [`${disk.node}:${disk.id}`, disk.state === "empty"];
-    const label = [nameOf(disk), ...factsOf(disk)].join(" · ");
-    const release = () => writeButton(smallButton(t("emptydisks.release"), () => releaseDisks(disk.pool, load)));
-    return h(
-      "div",
-      { class: "host-disk" },
-      checkbox(label, { value, disabled: !isEmpty, checked: isEmpty && chosen.includes(value) }),
-      disk.state === "leftover"
-        ? h("p", { class: "small secondary" }, t("emptydisks.leftover", { name: disk.pool }), " ", release())
-        : serverText(disk.reason_said, disk.reason, "small secondary"),
-    );
-  }
-
-  async function load() {
-    scanButton.disabled = true;
-    try {
-      const { items } = await get("/v1/node-disks");
-      const chosen = read();
-      const note = items.some((disk) => disk.state === "empty") ? "" : h("p", { class: "note" }, t("emptydisks.none"));
-      input.replaceChildren(note, ...items.map((disk) => row(disk, chosen)));
-    } catch (problem) {
-      input.replaceChildren(h("p", { class: "err", role: "alert" }, problem.message));
-    }
-    scanButton.disabled = false;
-    input.dispatchEvent(new Event("input", { bubbles: true }));
-  }
-
-  input.append(h("p", { class: "secondary" }, t("loading")));
-  load();
-  return { element: [input, h("p", { class: "pad" }, scanButton)], input, read };
+function diskRow(disk, chosen, load) {
+  const [value, isEmpty] = [`${disk.node}:${disk.id}`, disk.state === "empty"];
+  const label = [nameOf(disk), ...factsOf(disk)].join(" · ");
+  const release = () => writeButton(smallButton(t("emptydisks.release"), () => releaseDisks(disk.pool, load)));
+  return h(
+    "div",
+    { class: "host-disk" },
+    checkbox(label, { value, disabled: !isEmpty, checked: isEmpty && chosen.includes(value) }),
+    disk.state === "leftover"
+      ? h("p", { class: "small secondary" }, t("emptydisks.leftover", { name: disk.pool }), " ", release())
+      : serverText(disk.reason_said, disk.reason, "small secondary"),
+  );
 }
+
+function diskRows({ items }, chosen, load) {
+  const note = items.some((disk) => disk.state === "empty") ? "" : h("p", { class: "note" }, t("emptydisks.none"));
+  return [note, ...items.map((disk) => diskRow(disk, chosen, load))];
+}
+
+const diskControl = (field) =>
+  scannedChoice(field, { role: "group", label: t("field.empty-disks"), path: "/v1/node-disks", rows: diskRows, value: (disks) => disks });
 
 /** The override of the field `disks` in a form. */
 export const DISK_FIELD = { control: diskControl, "x-form": { label: "empty-disks", hint: "empty-disks" } };

@@ -1,11 +1,11 @@
 // The choice of a LUN for a new storage pool, and the question before its data is erased.
 import { h } from "../../components/dom.js";
 import { confirm, impactList } from "../../components/forms/dialog.js";
-import { checkbox, smallButton } from "../../components/forms/fields.js";
+import { checkbox } from "../../components/forms/fields.js";
 import { serverText } from "../../components/server_text.js";
 import { statusNote } from "../../components/status_note.js";
-import { get } from "../../http.js";
 import { bytes, causeText, loadTexts, t } from "../../i18n.js";
+import { scannedChoice } from "./scanned_choice.js";
 
 await loadTexts("shared");
 
@@ -24,45 +24,29 @@ function contentsOf(lun) {
   return t(`lun.has.${lun.contents}`, { what: lun.contents_detail });
 }
 
-function lunControl({ id, oninput }) {
-  const input = h("div", { id, role: "radiogroup", tabindex: "-1", "aria-label": t("field.lun"), oninput });
-  const scanButton = smallButton(t("emptydisks.again"), load);
-  const read = () => input.querySelector("input:checked")?.value ?? "";
-
-  function row(lun, chosen) {
-    const isFree = canBeChosen(lun);
-    const attributes = { type: "radio", name: "offered-lun", value: lun.wwid, disabled: !isFree, checked: isFree && lun.wwid === chosen };
-    return h(
-      "div",
-      { class: "host-disk" },
-      checkbox(h("span", { class: "mono" }, lun.wwid), attributes),
-      h("p", { class: "small secondary" }, `${factsOf(lun)} · ${contentsOf(lun)}`, h("br"), t("lun.paths.of", { paths: pathsOf(lun) })),
-      !(isFree && lun.contents === "data") && serverText(lun.problem_said, lun.problem, "small secondary"),
-    );
-  }
-
-  async function load() {
-    scanButton.disabled = true;
-    try {
-      const { items, not_asked: others } = await get("/v1/luns");
-      const chosen = read();
-      listed = items;
-      input.replaceChildren(
-        items.length ? "" : h("p", { class: "note" }, t("lun.none")),
-        ...items.map((lun) => row(lun, chosen)),
-        ...others.map(({ node, problem }) => h("p", { class: "small" }, t("lun.not-asked", { node, why: causeText(problem) }))),
-      );
-    } catch (problem) {
-      input.replaceChildren(h("p", { class: "err", role: "alert" }, problem.message));
-    }
-    scanButton.disabled = false;
-    input.dispatchEvent(new Event("input", { bubbles: true }));
-  }
-
-  input.append(h("p", { class: "secondary" }, t("loading")));
-  load();
-  return { element: [input, h("p", { class: "pad" }, scanButton)], input, read };
+function lunRow(lun, chosen) {
+  const isFree = canBeChosen(lun);
+  const attributes = { type: "radio", name: "offered-lun", value: lun.wwid, disabled: !isFree, checked: isFree && lun.wwid === chosen };
+  return h(
+    "div",
+    { class: "host-disk" },
+    checkbox(h("span", { class: "mono" }, lun.wwid), attributes),
+    h("p", { class: "small secondary" }, `${factsOf(lun)} · ${contentsOf(lun)}`, h("br"), t("lun.paths.of", { paths: pathsOf(lun) })),
+    !(isFree && lun.contents === "data") && serverText(lun.problem_said, lun.problem, "small secondary"),
+  );
 }
+
+function lunRows({ items, not_asked: others }, chosen) {
+  listed = items;
+  return [
+    items.length ? "" : h("p", { class: "note" }, t("lun.none")),
+    ...items.map((lun) => lunRow(lun, chosen)),
+    ...others.map(({ node, problem }) => h("p", { class: "small" }, t("lun.not-asked", { node, why: causeText(problem) }))),
+  ];
+}
+
+const lunControl = (field) =>
+  scannedChoice(field, { role: "radiogroup", label: t("field.lun"), path: "/v1/luns", rows: lunRows, value: ([wwid = ""]) => wwid });
 
 /** The override of the field `lun` in a form. */
 export const LUN_FIELD = { control: lunControl };

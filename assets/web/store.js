@@ -155,7 +155,7 @@ const LISTS_BY_TABLE = {
   pool_encryption: ["pools"],
   pool_orphan: ["pools"],
   pool_unknown_client: ["pools"],
-  disk_client: ["protections"],
+  disk_client: ["pools", "protections"],
   pool_overcommit: ["pools"],
   disk_kept: ["disks", "pools"],
   replica: ["replicas", "pools", "protections", "numa"],

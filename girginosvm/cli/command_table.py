@@ -4244,7 +4244,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/nodes/{node}/downtime',
         'kind': 'query',
         'summary': 'Show whether a host may be rebooted or switched off now, and why not',
-        'doc': 'It considers the VMs on the host, the quorum, the copies of replicated disks, and Ceph on the same hosts. The command ends with exit code 10 if the host must stay on.',
+        'doc': 'It considers the VMs on the host, the quorum, the copies of replicated disks, Ceph on the same hosts, and the keys of encrypted pools. The command ends with exit code 10 if the host must stay on.',
         'positionals': ['node'],
         'examples': [
             'girginosvm node maintenance status --downtime h2',
@@ -6071,7 +6071,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/pools',
         'kind': 'command',
         'summary': 'Create a storage pool: on empty disks, a directory, LVM, Ceph, NFS or a LUN',
-        'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. With `--encrypt`, each host unlocks them at its boot, with a key that its TPM seals, or that is on its system disk. The cluster keeps a second key. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify that only one of them can write to a disk. If a test fails, the pool is not created. `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each path, and one node fences another one. This kind is a preview: it was not tried on a real array.',
+        'doc': '`--path`: every node creates the directory, if it does not exist. An existing directory must be empty, or be a storage pool already. Mount a separate file system there first, if the pool is to have one. `--empty-disk`: each named node makes an LVM thin pool on its disks, without a mirror. A disk that has data or is in use is refused. `--dry-run` shows the disks. With `--encrypt`, each host unlocks them at its boot, with a key that its TPM seals, or that is on its system disk. The cluster keeps a second key. `--volume-group`: every node that has this LVM volume group uses it. Disks are logical volumes in it, or in its thin pool with `--thin-pool`. Create both yourself. Other logical volumes there are left alone. `--ceph-pool`, `--nfs`: all nodes share the pool. Each reachable node tests the pool first, and two nodes verify that only one of them can write to a disk. If a test fails, the pool is not created. `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each path, and one node fences another one. `--dry-run` only reads the LUN. This kind is a preview: it was not tried on a real array.',
         'positionals': ['name'],
         'examples': [
             'girginosvm storage pool create fast --path /srv/fast',
@@ -6229,7 +6229,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/pools/{pool}',
         'kind': 'command',
         'summary': 'Remove a storage pool; its directory or volume group stays, unless it is encrypted or on a LUN',
-        'doc': 'The pool must not have any disks left, neither of VMs nor retained ones. An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again. The LUN of a claimed pool counts as empty when all nodes have left it, unless it has orphans.',
+        'doc': 'The pool must not have any disks left, neither of VMs nor retained ones. An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again. On a terminal, the command asks before that. The LUN of a claimed pool counts as empty when all nodes have left it, unless it has orphans.',
         'positionals': ['pool'],
         'examples': [],
         'fields': [

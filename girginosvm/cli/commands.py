@@ -242,8 +242,12 @@ def takes_empty_disks(command: CliCommand) -> bool:
 
 
 def can_confirm(command: CliCommand) -> bool:
-    """Return whether a command has --yes and --dry-run. A changed backup policy can delete backups in its next run."""
-    return bool(command.get("destructive")) or takes_empty_disks(command) or command["name"] == "backup policy set"
+    """Return whether a command has --yes and --dry-run.
+
+    A changed backup policy can delete backups in its next run, and the deletion of a pool can erase keys.
+    """
+    may_destroy = command["name"] in ("backup policy set", "storage pool rm")
+    return bool(command.get("destructive")) or takes_empty_disks(command) or may_destroy
 
 
 class Invocation:

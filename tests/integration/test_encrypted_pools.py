@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 import tarfile
 from collections.abc import Iterator
@@ -189,6 +190,17 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     with run_nodes(tmp_path_factory.mktemp("nodes")) as start:
         create_pool(started := start("n1").ready(), "n1")
         yield started
+
+
+def test_reboot_is_refused_until_the_host_has_a_key_again(node: Node) -> None:
+    FakePoolDisks(host_of(node)).keys.delete("safe")
+    node.kill("agent")  # or it would notice that only after a minute
+    wait_for_state(node, "n1", "missing")
+    refused = run_cli(node, "node", "reboot", "n1")
+    assert refused.returncode == 10, refused
+    assert "girginosvm storage pool unlock safe --node n1" in " ".join(refused.stderr.split())
+    done(node, "/v1/pools/safe/unlock", node="n1")
+    assert json.loads(run_cli(node, "node", "reboot", "n1", "--dry-run", "--json").stdout)["refusal"] is None
 
 
 @pytest.mark.parametrize("point", _REPAIR_FAILPOINTS)

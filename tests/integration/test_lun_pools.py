@@ -48,7 +48,11 @@ def test_lun_is_listed_wiped_checked_and_released(start_node):
     create = f"storage pool create san --lun naa.{WWID[1:].upper()}"
     assert "add --wipe" in cli(first, create, exit_code=5)
     assert "use --yes" in cli(first, create, "--wipe", exit_code=10)
-    assert LunLink(host_of(first)).read().data == "xfs"
+    assert "add --wipe" in cli(first, create, "--dry-run", exit_code=5)
+    plan = json.loads(cli(second, create, "--wipe", "--dry-run", "--json"))
+    assert (plan["wwid"], plan["nodes"], plan["erases"], plan["needs_claim"]) == (WWID, ["n1", "n2"], "xfs", False)
+    lun = LunLink(host_of(first)).read()
+    assert (lun.data, lun.group, list(lun.reservations.all_keys())) == ("xfs", None, [])
     assert json.loads(cli(second, create, "--wipe", "--yes", "--json"))["state"] == "done"
 
     report = json.loads(cli(first, "storage pool check san --json"))

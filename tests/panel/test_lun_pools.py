@@ -167,3 +167,13 @@ def test_node_is_fenced_and_a_check_with_guests_fences_only_on_request(
     panel.press("Protect on a chosen node…", "Seçilen düğümle koru…")
     panel.look_at_dialog("standby", "fences the whole host", "sunucunun tamamına fencing")
     page.keyboard.press("Escape")
+
+
+def test_node_that_is_fenced_while_it_is_away_is_shown_as_fenced(nodes: Nodes, panel: TwoLooks, pool: str) -> None:
+    nodes["n3"].stop()
+    page = panel.go(f"storage/{pool}")
+    press(page, "Fence n3…")
+    submit(page, typed="n3")
+    panel.look("fenced", "The array refuses the writes of n3", "şu düğümlerin yazmalarını reddediyor: n3")
+    panel.look("fenced-node", "Fenced: it cannot write", "Fencing uygulandı: yazamaz")
+    expect(page.locator("#detail li", has_text="Fenced")).to_contain_text("n3")

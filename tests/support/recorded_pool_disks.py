@@ -11,8 +11,10 @@ from girginosvm.features.storage.pool_encryption.commands import (
     StorePoolKey,
     UnlockPool,
 )
+from girginosvm.features.transfer.vm_export.commands import ExportVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
+from tests.support.replica_records import run_vm
 
 
 def record_pool_disks(log: LogRecorder) -> None:
@@ -39,6 +41,7 @@ def _record_encrypted_pool(log: LogRecorder) -> None:
         log.run(ReportDiskWork(operation=made["operation"], node=NODE))
         pools[name] = made["pool"]
     log.run(StorePoolKey(name="safe", key_id="second", key="sealed"))
+    _export_vm(log, pools["safe"])
     sizes = {"capacity_bytes": 0, "free_bytes": 0, "allocated_bytes": 0}
     log.run(ReportPool(pool=pools["safe"], node=NODE, problem="it is locked", problem_code="pool-locked", **sizes))
     log.expect_refusal("pool-locked", AcceptPool(pool=pools["safe"], node=NODE))
@@ -48,3 +51,9 @@ def _record_encrypted_pool(log: LogRecorder) -> None:
     log.run(ReportUnlock(request=request, node=NODE, problem_code="pool-locked", problem="no key opens it"))
     log.run(UnlockPool(pool=pools["safe"], node=NODE))
     log.run(ReportDiskWork(operation=log.run(RemovePool(pool=pools["erased"]))["operation"], node=NODE))
+
+
+def _export_vm(log: LogRecorder, pool: str) -> None:
+    """Let the data of a VM leave its encrypted pool."""
+    log.run(ReportPool(pool=pool, node=NODE, capacity_bytes=2**40, free_bytes=2**40, allocated_bytes=0))
+    log.run(ExportVm(vm=run_vm(log.engine, "secret", node=NODE, pool=pool)))

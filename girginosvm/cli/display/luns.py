@@ -13,6 +13,17 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.parsing.units import format_size
 
 
+def show_plan(invocation: Invocation, client: Client, console: Console) -> None:
+    """Show what `storage pool create --lun` would do. Raises CliError if reading the LUN shows a reason against it."""
+    values = invocation.values
+    flags = {name: "true" for name in ("wipe", "take_over") if values.get(name)}
+    plan = client.get("/v1/lun-pools/plan", {"name": values["name"], "lun": values["lun"], **flags}).value
+    console.print_result(plan, invocation)
+    if not (plan["reports_aborts"] or values.get("trust_abort")):
+        console.print_message("The array has TAS=0, so the pool would get no automatic failover.")
+    console.print_message("dry run: nothing was changed; writes and the fence were not tested")
+
+
 def confirm_wipe(invocation: Invocation, client: Client, console: Console) -> None:
     """Show what `--wipe` would erase, and ask. A script needs `--yes`. Raises CliError without a confirmation."""
     from girginosvm.features.storage.lun_pool.given_wwid import parse_wwid

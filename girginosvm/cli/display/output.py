@@ -36,7 +36,7 @@ _WITHOUT_SERVER: Final = ("agent-unreachable", "connection-lost", "locked-out", 
 # Fields whose released names would mislead as titles.
 _TITLES: Final = {"memory_used_mb": "memory_provisioned", "timeout_s": "limit_s"}
 # What the nodes of a pool have only if it is on a LUN, or encrypted.
-_OF_SOME_NODES: Final = ("paths", "paths_up", "encryption")
+_OF_SOME_NODES: Final = ("paths", "paths_up", "encryption", "fence")
 
 
 class Console:

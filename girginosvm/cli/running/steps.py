@@ -105,7 +105,8 @@ STEPS: Final[dict[str, Steps]] = {
         "describe": "display.luns:describe_fence",
         "add_notes": "display.luns:note_sentence",
     },
-    **_each("storage pool", "rm unlock", {"add_notes": "display.luns:note_sentence"}),
+    "storage pool rm": {"prepare": "display.pool_disks:prepare_deletion", "add_notes": "display.luns:note_sentence"},
+    "storage pool unlock": {"add_notes": "display.luns:note_sentence"},
     **_each("update", "apply rollback resume", {"run": "rolling.update:run"}),
     "vm backup files": {"run": "backup_files:run"},
     "vm backup restore": {

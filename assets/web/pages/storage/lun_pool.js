@@ -26,7 +26,9 @@ export const pathsText = ({ paths, paths_up: up }) => paths > 0 && t("lun.paths"
 /** Nothing for a pool of another kind. */
 export function lunNotes({ shared, nodes }) {
   const weak = nodes.filter(lacksPaths).map((share) => share.node);
+  const fenced = nodes.filter((share) => share.fence === "fenced").map((share) => share.node);
   return [
+    fenced.length > 0 && statusNote("attn", t("lun.fenced.on", { nodes: fenced.join(", ") }), t("lun.fenced.say")),
     weak.length > 0 && statusNote("attn", t("lun.paths.down", { nodes: weak.join(", ") }), t("lun.paths.down.say")),
     isFailoverManual(shared) && statusNote("attn", t("lun.manual"), t("lun.manual.say")),
   ];

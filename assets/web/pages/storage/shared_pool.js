@@ -23,7 +23,7 @@ export function sharedState({ shared, health, problem, nodes, reached_by: reache
   if (!nodes.some((share) => share.heard)) return "unknown";
   if (!shared.claimed || !reached.length || waiting.length || health === "error") return "faulty";
   const hasFindings = shared.fence !== "proved" || shared.unknown_clients.length || shared.orphans.length;
-  const isWeakened = nodes.some(lacksPaths) || isFailoverManual(shared);
+  const isWeakened = nodes.some((share) => share.fence || lacksPaths(share)) || isFailoverManual(shared);
   return problem || hasFindings || isWeakened || health === "warning" ? "attention" : "ready";
 }
 
@@ -89,15 +89,17 @@ export function sharedFacts(pool) {
 }
 
 function nodeLine(share, pool) {
-  const [{ node, heard, problem, lost_at: lostAt }, { claimed, lun }] = [share, pool.shared];
+  const [{ node, heard, problem, fence, lost_at: lostAt }, { claimed, lun }] = [share, pool.shared];
   const access = !claimed ? t("state.disconnected") : problem ? causeText(problem) : t(lun ? "lun.admitted" : "shared.reaches");
-  const state = [access, pathsText(share)].filter(Boolean).join(" · ");
+  const reported = [access, pathsText(share)].filter(Boolean).join(" · ");
+  // The cluster knows of a fence even while the node is unreachable.
+  const state = fence ? t(`lun.state.${fence}`) : heard ? reported : t("state.was", { state: reported });
   return h(
     "li",
     {},
-    shape(!heard ? "unknown" : problem ? "fault" : lacksPaths(share) ? "attn" : "ok"),
+    shape(fence ? "fault" : !heard ? "unknown" : problem ? "fault" : lacksPaths(share) ? "attn" : "ok"),
     h("a", { class: "strong", href: to("nodes", node) }, node),
-    h("span", { class: "muted grow" }, heard ? state : t("state.was", { state })),
+    h("span", { class: "muted grow" }, state),
     lostAt && h("span", { class: "end" }, time(lostAt)),
     lun && claimed && button("shared.fence-node", () => fenceNode(pool, node), { "aria-label": t("shared.fence-node.of", { node }) }),
   );
@@ -106,7 +108,7 @@ function nodeLine(share, pool) {
 /** Its nodes, those with a problem first, and what does not belong into it. */
 export function sharedSections(pool) {
   const { orphans, unknown_clients: clients } = pool.shared;
-  const nodes = pool.nodes.toSorted((a, b) => Boolean(b.problem) - Boolean(a.problem));
+  const nodes = pool.nodes.toSorted((a, b) => Boolean(b.fence || b.problem) - Boolean(a.fence || a.problem));
   const line = (path, ...others) => h("li", {}, h("span", { class: "mono grow" }, path), others);
   const orphanLine = (orphan) =>
     line(

@@ -5,7 +5,7 @@ Invariants:
 * One host at a time has its turn. None has it before all have checked what they need. The leader's host is last.
 * A host restarts only while it does not lead, and the others have a quorum without it, unless it is the only member.
 * It then has no running VM, except those that cannot move and that the user has left to it. No VM depends on its copy,
-  and Ceph can do without it.
+  Ceph can do without it, and it has the keys of its encrypted pools.
 * The next host is drained when the copies have caught up, and the VMs are back and protected.
 * No wait lasts for ever. Only a migration has no limit here. A wait for something that is refused ends soon.
 """
@@ -109,6 +109,8 @@ def _refusal(run: Run, turns: Sequence[Turn], decision: Decision, facts: Facts) 
     awaited = next((each.code for each in facts.obstacles_of(turn.node) if each.why == decision.why), "")
     if awaited == "ceph-quorum":
         return "host-run-stalled"
+    if awaited == "pool-key-missing":
+        return awaited
     waits_for_vms = awaited == "replica-needed" or decision.why == _drain_obstacle(run, turn, facts)
     is_broken = facts.guests_of(turn).broken and waits_for_vms
     return "vms-unmovable" if is_broken or decision.why == unmovable_obstacle(run, turn, facts) else ""

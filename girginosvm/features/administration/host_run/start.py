@@ -175,6 +175,8 @@ def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn]
         for obstacle in facts.obstacles_of(turn.node) if turn.restarts else ():
             if obstacle.code in _REFUSING:
                 raise SafetyCheckFailed("host-run-costs-quorum", obstacle.why, hint="girginosvm status --quorum")
+            if obstacle.code == "pool-key-missing":
+                raise SafetyCheckFailed("pool-key-missing", obstacle.why)
     run = Run(id="", kind=start.kind, state="checking", leaves_vms=start.leaves_vms)
     judged = turns[:1] if turns and turns[0].cordon_at_ms else turns  # a drained host takes no VM before its turn
     if reasons := [why for turn in judged if (why := plan.unmovable_obstacle(run, turn, facts))]:

@@ -20,6 +20,7 @@ from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.protection.commands import Node, Vm
 from girginosvm.features.replication.shared_disks import service as shared_disks
+from girginosvm.features.replication.shared_disks.records import has_only_fenced_disks
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
@@ -54,8 +55,7 @@ class PromoteVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         if not fences.can_fail_over(tx, self.vm):
-            detail = phrase("VM {name} is not prepared for a failover", name=row.name)
-            raise NotFound("not-replicated", detail, hint=f"girginosvm vm recover {row.name}")
+            raise _not_prepared(row.name, is_shared=has_only_fenced_disks(tx, self.vm))
         if protections.has_shared_standby(tx, self.vm):
             if not nodes.unreachable_name(tx, row.node):
                 raise stays_online(tx, row)
@@ -64,6 +64,16 @@ class PromoteVm(Command, frozen=True, kw_only=True):
             detail = phrase("VM {name} can start only on the node with the other copy of its disks", name=row.name)
             raise Conflict("replica-elsewhere", detail, hint=f"girginosvm vm recover --failover {row.name}")
         return PromoteReplica(vm=self.vm).apply(tx)
+
+
+def _not_prepared(name: str, *, is_shared: bool) -> NotFound:
+    """Return the error for a VM without a standby node. Its code was released for shared pools, too."""
+    if is_shared:
+        detail = phrase("VM {name} is in shared storage, but has no standby node for a failover", name=name)
+        hint = phrase("to start it on another node, with all its data: girginosvm vm recover {name}", name=name)
+        return NotFound("not-replicated", detail, hint=hint)
+    detail = phrase("VM {name} is not prepared for a failover", name=name)
+    return NotFound("not-replicated", detail, hint=f"girginosvm vm recover {name}")
 
 
 @action(

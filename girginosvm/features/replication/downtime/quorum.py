@@ -21,6 +21,7 @@ Code = Literal[
     "ceph-degraded",
     "ceph-quorum",
     "ceph-unknown",
+    "pool-key-missing",
 ]
 
 

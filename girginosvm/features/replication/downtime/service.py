@@ -1,4 +1,4 @@
-"""Says what the cluster would lose with a host, besides the guests on it: its quorum, a copy of DRBD, or Ceph."""
+"""Says what the cluster would lose with a host, besides the guests on it: its quorum, a copy, Ceph, or a pool."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from girginosvm.core.node_control import RaftView
+from girginosvm.core.storage.pool_keys import unlock_command
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.membership.service import members
 from girginosvm.features.cluster.node.service import node_name, unreachable_nodes
 from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.replication.downtime.quorum import Member, Obstacle, quorum_obstacle
 from girginosvm.features.shared.needed_copies import vms_that_need
+from girginosvm.features.storage.pool_encryption.records import key_states
 from girginosvm.features.storage.shared_pool import redundancy
 from girginosvm.state.reader import Reader
 
@@ -41,7 +43,7 @@ def obstacles(reader: Reader, member: str, all_members: Sequence[Member]) -> lis
     found = [*filter(None, [quorum_obstacle(node, all_members)]), *_copy_obstacles(reader, node)]
     is_waived = not is_safeguard_on(reader, "ceph-redundancy")
     ceph = redundancy.reasons_to_stay_up(reader, node.id, node.name)
-    return [*found, *(Obstacle(code, why, is_waived) for code, why in ceph)]
+    return [*found, *(Obstacle(code, why, is_waived) for code, why in ceph), *_key_obstacles(reader, node)]
 
 
 def _copy_obstacles(reader: Reader, node: Member) -> Iterator[Obstacle]:
@@ -55,6 +57,19 @@ def _copy_obstacles(reader: Reader, node: Member) -> Iterator[Obstacle]:
             names=_few(behind),
         )
         yield Obstacle("replica-behind", why)
+
+
+def _key_obstacles(reader: Reader, node: Member) -> Iterator[Obstacle]:
+    """A pool that is already locked loses nothing, and a boot may bring its TPM back."""
+    for state in key_states(reader):
+        if (state.node, state.host_key, state.is_locked) == (node.id, "missing", False):
+            why = phrase(
+                "{node} has no key for storage pool {pool}, so a boot would lock the pool; first run: {command}",
+                node=node.name,
+                pool=state.name,
+                command=unlock_command(state.name, node.name),
+            )
+            yield Obstacle("pool-key-missing", why)
 
 
 def _few(names: Sequence[str]) -> str:

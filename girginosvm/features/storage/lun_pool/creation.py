@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import secrets
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Problem
@@ -23,6 +23,7 @@ from girginosvm.features.storage.lun_pool.given_wwid import as_found, parse_wwid
 from girginosvm.features.storage.lun_pool.reconciler import LunPoolReconciler, own_trials
 from girginosvm.features.storage.lun_pool.records import find_work
 from girginosvm.features.storage.lun_pool.release import release
+from girginosvm.features.storage.lun_pool.responses import LunPoolPlan
 from girginosvm.features.storage.lun_pool.trial import Looks, LunTrial
 from girginosvm.features.storage.lun_pool.trial_keys import own_prefix, trial_key
 from girginosvm.features.storage.pool.commands import AddPool
@@ -39,8 +40,45 @@ _UNDO_WAIT_S: Final = 15.0
 _POLL_S: Final = 0.2
 
 
+class _Findings(NamedTuple):
+    """What the nodes have read of a LUN that can get a pool. ``is_foreign``: it has the pool of another cluster."""
+
+    trial: LunTrial
+    looks: Looks
+    incarnation: str
+    is_foreign: bool
+
+
 async def add_lun_pool(context: NodeContext, request: AddPool) -> Command:
-    """Return the command for a new pool whose LUN has passed its test. That of another cluster is only read."""
+    """Return the command for a new pool whose LUN has passed its test. The LUN of another cluster is only read."""
+    trial, looks, incarnation, is_foreign = await _read_lun(context, request)
+    settings = LunSettings(wwid=trial.wwid, trust_abort=request.trust_abort, reports_aborts=looks.reports_aborts)
+    if is_foreign:
+        return StoreSharedPool(
+            name=request.name, settings=settings, reserve_percent=request.reserve_percent, is_claimed=False
+        )
+    proof = await _run(context, trial, looks, incarnation)
+    return commands.StoreLunPool(
+        name=request.name, settings=settings, work=trial.work, reserve_percent=request.reserve_percent, proof=proof
+    )
+
+
+async def plan_lun_pool(context: NodeContext, request: AddPool) -> LunPoolPlan:
+    """Return what ``add_lun_pool`` would do. Raises the same problems, as far as reading the LUN shows them."""
+    trial, looks, _, is_foreign = await _read_lun(context, request)
+    return LunPoolPlan(
+        name=request.name,
+        wwid=trial.wwid,
+        model=looks.lun.model,
+        size_bytes=looks.lun.size_bytes,
+        nodes=sorted(trial.nodes.values()),
+        erases=looks.lun.contents_detail if looks.lun.contents == "data" else "",
+        needs_claim=is_foreign,
+        reports_aborts=looks.reports_aborts,
+    )
+
+
+async def _read_lun(context: NodeContext, request: AddPool) -> _Findings:
     wwid = parse_wwid(request.lun)
     await context.read(lambda reader: encode_for_level(request, reader.level))
     await context.read(require_no_rehearsal)
@@ -52,16 +90,7 @@ async def add_lun_pool(context: NodeContext, request: AddPool) -> Command:
         await context.read(partial(require_new, name=request.name, settings=LunSettings(wwid=wwid)))
     await _await_release(context, wwid, request.name)
     incarnation, looks = await context.read(lambda reader: reader.incarnation), await trial.look()
-    is_foreign = _examine(trial, looks, request, incarnation)
-    settings = LunSettings(wwid=wwid, trust_abort=request.trust_abort, reports_aborts=looks.reports_aborts)
-    if is_foreign:
-        return StoreSharedPool(
-            name=request.name, settings=settings, reserve_percent=request.reserve_percent, is_claimed=False
-        )
-    proof = await _run(context, trial, looks, incarnation)
-    return commands.StoreLunPool(
-        name=request.name, settings=settings, work=trial.work, reserve_percent=request.reserve_percent, proof=proof
-    )
+    return _Findings(trial, looks, incarnation, _examine(trial, looks, request, incarnation))
 
 
 async def _await_release(context: NodeContext, wwid: str, name: str) -> None:
@@ -118,7 +147,7 @@ async def _run(context: NodeContext, trial: LunTrial, looks: Looks, incarnation:
 
 
 async def _test_and_create(context: NodeContext, trial: LunTrial, incarnation: str, *, wipe: bool) -> FenceProof:
-    """A single node fences a key that nobody has. That proves nothing, but shows whether the array has the commands."""
+    """A single node fences an unregistered key. That proves no fence, but shows that the array has the commands."""
     first, *others = trial.nodes
     await trial.ask(first, "register")  # it makes the reservation
     trial.require_none((await trial.gather("register", others))[1])

@@ -23,6 +23,7 @@ MANIFEST: Final = Feature(
     name="lun_pool",
     actions=(
         requests.ListLuns,
+        requests.PreviewLunPool,
         requests.DoLunStep,
         commands.BeginLunTrial,
         commands.EndLunWork,

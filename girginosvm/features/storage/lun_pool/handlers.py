@@ -6,8 +6,9 @@ from typing import Final
 
 from girginosvm.core.access import Actor
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.storage.lun_pool.requests import DoLunStep, ListLuns, LunStepAnswer
-from girginosvm.features.storage.lun_pool.responses import Luns
+from girginosvm.features.storage.lun_pool.requests import DoLunStep, ListLuns, LunStepAnswer, PreviewLunPool
+from girginosvm.features.storage.lun_pool.responses import LunPoolPlan, Luns
+from girginosvm.features.storage.pool.commands import AddPool
 
 
 async def list_luns(context: NodeContext, request: ListLuns, actor: Actor) -> Luns:
@@ -17,6 +18,14 @@ async def list_luns(context: NodeContext, request: ListLuns, actor: Actor) -> Lu
     return await listing.list_luns(context)
 
 
+async def preview_pool(context: NodeContext, request: PreviewLunPool, actor: Actor) -> LunPoolPlan:
+    """See ``PreviewLunPool``."""
+    from girginosvm.features.storage.lun_pool import creation
+
+    pool = AddPool(name=request.name, lun=request.lun, wipe=request.wipe, take_over=request.take_over)
+    return await creation.plan_lun_pool(context, pool)
+
+
 async def do_step(context: NodeContext, request: DoLunStep, actor: Actor) -> LunStepAnswer:
     """See ``DoLunStep``."""
     from girginosvm.features.storage.lun_pool import steps
@@ -24,4 +33,4 @@ async def do_step(context: NodeContext, request: DoLunStep, actor: Actor) -> Lun
     return await steps.answer_node(context, request, actor)
 
 
-HANDLERS: Final[dict[type, object]] = {ListLuns: list_luns, DoLunStep: do_step}
+HANDLERS: Final[dict[type, object]] = {ListLuns: list_luns, PreviewLunPool: preview_pool, DoLunStep: do_step}

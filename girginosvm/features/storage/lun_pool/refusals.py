@@ -139,7 +139,7 @@ def require_written(paths: Sequence[PathTrial]) -> None:
     ]
     if causes:
         hint = phrase(
-            "to register all paths of a node anew, move its VMs away, and run: girginosvm storage pool fence POOL NODE"
+            "to register all paths of a node again, move its VMs away, and run: girginosvm storage pool fence POOL NODE"
         )
         is_refused = any(path.result == "refused" for path in paths)
         raise HostError("pool-unavailable", clauses(causes), hint=hint if is_refused else "")

@@ -53,6 +53,22 @@ class Luns(msgspec.Struct, frozen=True, kw_only=True):
     not_asked: list[NodeNotAsked]
 
 
+class LunPoolPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """The LUN that a new storage pool would get. ``nodes``: those that would test it. ``erases``: the data that would
+    be lost. ``needs_claim``: it has the pool of another cluster, and is not changed before `storage pool claim`.
+    ``reports_aborts``: the bit TAS of the array.
+    """
+
+    name: str
+    wwid: str
+    model: str
+    size_bytes: int
+    nodes: list[str]
+    erases: str
+    needs_claim: bool
+    reports_aborts: bool
+
+
 class TriedPath(msgspec.Struct, frozen=True, kw_only=True):
     """What has become of a write on one path of a node. ``refused``: the path is not registered at the array."""
 

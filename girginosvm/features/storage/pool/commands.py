@@ -84,7 +84,8 @@ class AddPool(Command, frozen=True, kw_only=True):
     that only one of them can write to a disk. If a test fails, the pool is not created.
 
     `--lun`: the same on a LUN that each node reaches through multipath; see `storage lun list`. The test writes on each
-    path, and one node fences another one. This kind is a preview: it was not tried on a real array.
+    path, and one node fences another one. `--dry-run` only reads the LUN. This kind is a preview: it was not tried on
+    a real array.
     """
 
     name: Annotated[Name, field("Name of the storage pool.")]
@@ -216,7 +217,8 @@ class RemovePool(Command, frozen=True, kw_only=True):
     """The pool must not have any disks left, neither of VMs nor retained ones.
 
     An encrypted pool is erased: its nodes delete their keys and the LUKS headers, and its disks count as empty again.
-    The LUN of a claimed pool counts as empty when all nodes have left it, unless it has orphans.
+    On a terminal, the command asks before that. The LUN of a claimed pool counts as empty when all nodes have left it,
+    unless it has orphans.
     """
 
     pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]

@@ -14,7 +14,7 @@ from girginosvm.features.access.grant.offered import listed_rows
 from girginosvm.features.cluster.node.service import node_names, stale_nodes
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool import records
-from girginosvm.features.storage.pool.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
+from girginosvm.features.storage.pool.responses import FenceState, Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
 from girginosvm.features.storage.pool.service import get_pool, holds_snapshots, pool_capacity
 from girginosvm.features.storage.pool_encryption.records import host_key_of, is_encrypted
 from girginosvm.features.storage.shared_pool import service as shared_pools
@@ -36,6 +36,10 @@ SELECT pool.*, {kind} AS kind,
     LEFT JOIN node ON node.id = f.node WHERE f.pool = pool.id AND problem <> ''), '') AS problem
 FROM pool"""
 COLUMNS: Final = {name: name for name in ("id", "name", "kind", "path", "capacity_bytes", "free_bytes", "booked_bytes")}
+# The keys of a node at a LUN. One that is admitted can still have the fenced key of its former node.
+_FENCE: Final = """SELECT CASE WHEN count(*) = 0 OR max(state = 'open') THEN ''
+  WHEN max(state = 'fencing') THEN 'fencing' ELSE 'fenced' END
+  FROM disk_client c WHERE c.vm = '' AND c.pool = f.pool AND c.node = f.node"""
 # The text of a pool's problem may name its servers.
 _PROBLEM_FOR_PROJECTS: Final = "a node cannot use the storage pool"
 
@@ -63,6 +67,7 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
     lost_at_ms: int | None
     paths: int | None
     paths_up: int | None
+    fence: FenceState
 
 
 def _sql() -> str:
@@ -76,7 +81,7 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
     for row in reader.load(
         _ReportedSpace,
         "SELECT f.*, ifnull(node.name, f.node) AS node_name, ifnull(booked_bytes, 0) AS booked_bytes, lost_at_ms, "
-        "paths, paths_up, pool.path FROM pool_found f JOIN pool ON pool.id = f.pool "
+        f"paths, paths_up, pool.path, ({_FENCE}) AS fence FROM pool_found f JOIN pool ON pool.id = f.pool "
         "LEFT JOIN lun_node u ON u.pool = f.pool AND u.node = f.node "
         "LEFT JOIN shared_pool_node s ON s.pool = f.pool AND s.node = f.node "
         "LEFT JOIN node ON node.id = f.node LEFT JOIN pool_load l ON l.pool = f.pool AND l.node = f.node "
@@ -96,6 +101,7 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
                 paths=row.paths,
                 paths_up=row.paths_up,
                 encryption=host_key_of(reader, row.path, row.node),
+                fence=row.fence,
             )
         )
     return by_pool

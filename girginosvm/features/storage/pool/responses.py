@@ -1,9 +1,13 @@
 """Answers of the REST API about storage pools and retained disks."""
 
+from typing import Literal
+
 import msgspec
 
 from girginosvm.core.storage.pool_keys import KeyPlace
 from girginosvm.features.storage.shared_pool.responses import SharedPoolDetails
+
+FenceState = Literal["", "fencing", "fenced"]
 
 
 class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
@@ -12,6 +16,8 @@ class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
 
     ``encryption``: where the host keeps the key of an encrypted pool (tpm or file), or missing if it has none that
     works. While the pool is locked, ``problem_code`` is pool-locked.
+
+    ``fence``: a LUN refuses the writes of the node (fenced), or is about to (fencing), until its next admission.
     """
 
     node: str
@@ -25,6 +31,7 @@ class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
     paths: int | None = None  # to a LUN
     paths_up: int | None = None
     encryption: KeyPlace = ""
+    fence: FenceState = ""
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):

@@ -79,6 +79,21 @@ def test_check_shows_the_array_and_why_no_node_was_fenced(
 
 def test_plain_table_of_a_pool_has_no_empty_parts(agent: Any, run_cli: Callable[..., Any]) -> None:
     shared = {"ceph_monitors": [], "lun": "36001", "orphans": []}
-    nodes = [{"node": "h1", "paths": 2, "encryption": ""}]
+    nodes = [{"node": "h1", "paths": 2, "encryption": "", "fence": ""}]
     agent.on("GET", "/v1/pools/old", (200, {"kind": "lun", "shared": shared, "nodes": nodes}))
     assert run_cli("storage pool show old").stdout == "KIND    lun\nSHARED  lun=36001\n\nNODES\nNODE  PATHS\nh1    2\n"
+
+
+def test_plain_table_of_a_pool_says_which_node_is_fenced(agent: Any, run_cli: Callable[..., Any]) -> None:
+    nodes = [{"node": "h1", "fence": ""}, {"node": "h2", "fence": "fenced"}]
+    agent.on("GET", "/v1/pools/old", (200, {"kind": "lun", "nodes": nodes}))
+    assert run_cli("storage pool show old").stdout.split()[-2:] == ["h2", "fenced"]
+
+
+@pytest.mark.parametrize(("option", "is_warned"), [("", True), ("--trust-abort", False)])
+def test_dry_run_warns_of_an_array_without_tas(
+    agent: Any, run_cli: Callable[..., Any], option: str, is_warned: bool
+) -> None:
+    agent.on("GET", "/v1/lun-pools/plan?name=new&lun=36001", (200, {"wwid": "36001", "reports_aborts": False}))
+    result = run_cli(f"storage pool create new --lun 36001 --dry-run {option}")
+    assert (result.code, "no automatic failover" in result.stderr, len(agent.requests)) == (0, is_warned, 1)

@@ -49,8 +49,8 @@ class Downtime(msgspec.Struct, frozen=True, kw_only=True):
     examples=("girginosvm node maintenance status --downtime h2",),
 )
 class ShowDowntime(AgentRequest, frozen=True, kw_only=True):
-    """It considers the VMs on the host, the quorum, the copies of replicated disks, and Ceph on the same hosts.
-    The command ends with exit code 10 if the host must stay on."""
+    """It considers the VMs on the host, the quorum, the copies of replicated disks, Ceph on the same hosts, and the
+    keys of encrypted pools. The command ends with exit code 10 if the host must stay on."""
 
     node: Annotated[NameOrId, field("Node or witness.", resource="member")]
 

@@ -175,6 +175,7 @@ def test_past_distant_or_malformed_time_is_refused(text):
     [
         ("ceph-degraded", ("web",), ""),
         ("ceph-quorum", (), "host-run-stalled"),
+        ("pool-key-missing", (), "pool-key-missing"),
         ("replica-needed", (), ""),
         ("replica-needed", ("web",), "vms-unmovable"),
     ],

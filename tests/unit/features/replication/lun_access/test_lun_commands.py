@@ -17,6 +17,7 @@ from girginosvm.features.replication.lun_access.volume_commands import EndTurn, 
 from girginosvm.features.replication.lun_access.volumes import unneeded_rows
 from girginosvm.features.replication.shared_disks.records import awaited_clients
 from girginosvm.features.storage.pool.commands import RemovePool
+from girginosvm.features.storage.pool.queries import ShowPool
 from girginosvm.features.storage.shared_pool.commands import StorePoolClaim, StorePoolSettings
 from girginosvm.features.storage.shared_pool.reports import ReportSharedPool
 from girginosvm.features.vm.migration.commands import MigrateVm
@@ -435,3 +436,26 @@ def test_admission_after_a_boot_ends_the_turn(lun):
     assert lun.take_turn(SECOND) == 0
     lun.confirm(FIRST)
     assert lun.take_turn(SECOND)
+
+
+def test_pool_shows_the_fence_of_a_node_until_its_next_admission(engine, lun):
+    def fences():
+        return [node.fence for node in ShowPool(pool=lun.id).fetch(engine.reader).nodes if node.fence]
+
+    for node in NODES:
+        report_shared_pool(engine, lun.id, node)
+    assert fences() == []
+    engine.run(FenceNode(pool=lun.id, node=THIRD))
+    assert fences() == ["fencing"]
+    lun.report_fence(FIRST)
+    assert fences() == ["fenced"]
+    lun.admit(THIRD)
+    assert fences() == []
+
+
+def test_failover_of_a_vm_without_a_standby_node_names_the_recovery_that_keeps_its_data(engine, lun, vm):
+    with pytest.raises(Problem, match="is in shared storage, but has no standby node") as refusal:
+        engine.run(PromoteVm(vm=vm))
+    assert refusal.value.hint.endswith("with all its data: girginosvm vm recover web")
+    with pytest.raises(Problem, match="is not prepared for a failover"):
+        engine.run(PromoteVm(vm=run_vm(engine, "local")))

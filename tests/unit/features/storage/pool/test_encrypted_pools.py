@@ -14,6 +14,7 @@ from girginosvm.features.monitoring.alert.rules import storage as storage_rules
 from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.features.monitoring.diagnostics import facts
 from girginosvm.features.monitoring.diagnostics.pool_checks import check_encrypted_pools
+from girginosvm.features.replication.downtime import service as downtime
 from girginosvm.features.storage.pool.acceptance import AcceptPool
 from girginosvm.features.storage.pool.commands import AddPool, RemovePool
 from girginosvm.features.storage.pool.queries import ShowPool
@@ -125,6 +126,21 @@ async def test_key_that_is_lost_is_reported_before_the_next_boot(node: Encrypted
     node.disks.keys.delete("vms")
     assert (await node.look(), list(node.alerts())) == (("missing", ""), ["pool-key-missing"])
     assert node.doctor() == [("fail", COMMAND)]
+
+
+async def test_host_may_not_go_down_while_a_boot_would_lock_its_pool(node: EncryptedNode) -> None:
+    async def reasons(member: str = NODE) -> list[str]:
+        await node.look()
+        return [each.why.text for each in downtime.obstacles(node.engine.reader, member, ())]
+
+    await node.create_encrypted()
+    add_member(node.engine, SECOND, "h2")
+    assert await reasons() == []
+    node.disks.keys.delete("vms")
+    (reason,) = await reasons()
+    assert (reason.endswith(COMMAND), await reasons(SECOND)) == (True, [])
+    lose_power(node.host.state)
+    assert await reasons() == []
 
 
 async def test_disk_that_appears_late_is_unlocked(node: EncryptedNode) -> None:

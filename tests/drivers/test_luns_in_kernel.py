@@ -91,6 +91,16 @@ def segments(hosts, path):
     return [(int(row[4]) * 512, int(row[1]) * 512) for row in rows]
 
 
+async def test_volumes_are_activated_together_and_listed_even_if_the_kernel_needs_a_larger_buffer(hosts):
+    paths = [f"{hosts.disk}-{number}" for number in range(3)]
+    for path in paths:
+        await hosts.a.create_volume(path, MIB, NODE)
+    await hosts.a.activate(paths)
+    assert await hosts.a.active_volumes(hosts.wwid) == dict.fromkeys(paths, False)
+    code = "from girginosvm.hypervisor.lun import mapper; mapper._FIRST_BUFFER_BYTES = 400; print(*mapper.names())"
+    assert sorted(in_host(hosts.host, code).split()) == sorted(hosts.host.shell("dmsetup ls | cut -f1").split())
+
+
 async def test_only_a_pool_of_this_lun_counts_as_one(hosts):
     a, wwid, host = hosts.a, hosts.wwid, hosts.host
     second = RealHosts(hosts.lab, SECOND_WWID)

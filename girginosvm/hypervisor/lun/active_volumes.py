@@ -10,12 +10,11 @@ import signal
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.storage.lun import lun_pool_path, wwid_of
 from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.disks.block_devices import read_text
-from girginosvm.hypervisor.lun import devices, programs
+from girginosvm.hypervisor.lun import devices, mapper, programs
 from girginosvm.hypervisor.pool_disks.inventory import open_devices
 
 # Guests, and the programs that open a disk for a moment on behalf of the host. The kernel cuts names at 15 letters.
@@ -36,23 +35,15 @@ def mapped_name(path: str) -> str:
     return "-".join(name.replace("-", "--") for name in lvm_names(path))
 
 
-async def list_devices(wwid: str) -> dict[str, Device]:
+def list_devices(wwid: str) -> dict[str, Device]:
     """Return the devices of a LUN's volumes by path."""
     pool = lun_pool_path(wwid)
     prefix = mapped_name(pool)
-    try:
-        output = await programs.run("dmsetup", "info", "-c", "--noheadings", "--separator", "/", "-o", "name,open,attr")
-        if output.code:
-            raise programs.failure(wwid, "dmsetup info", output.reason)
-    except HostError:
-        if devices.find_mapped(devices.gate_name(wwid)) is None:  # such as on a host without device mapper
-            return {}
-        raise
-    rows = (line.removeprefix(prefix).split("/") for line in output.text.splitlines() if line.startswith(prefix))
+    found = {name.removeprefix(prefix): mapper.describe(name) for name in mapper.names() if name.startswith(prefix)}
     return {
-        f"{pool}/{name.replace('--', '-')}": Device(int(users) > 0, attributes.startswith("L"))
-        for name, users, attributes in sorted(rows)
-        if not name.startswith("-")  # that is a volume of a LUN whose WWID goes on after a hyphen
+        f"{pool}/{name.replace('--', '-')}": Device(device.users > 0, bool(device.targets))
+        for name, device in sorted(found.items())
+        if device and not name.startswith("-")  # that would be a volume of a LUN whose WWID goes on after a hyphen
     }
 
 
@@ -60,12 +51,13 @@ async def remove(path: str) -> bool:
     """Remove the device of a volume, if it has one. Returns False while a program has it open."""
     name = mapped_name(path)
     for pause_s in (*_REMOVE_PAUSES_S, 0):
-        output = await programs.run("dmsetup", "remove", name, ends_with_us=True)
-        if not output.code or devices.find_mapped(name) is None:
+        if (device := mapper.describe(name)) and not device.users:
+            output = await programs.run("dmsetup", "remove", name, ends_with_us=True)
+            if (device := mapper.describe(name)) and "busy" not in output.err:
+                raise programs.failure(wwid_of(path), "dmsetup remove", output.reason)
+        if device is None:
             _remove_link(Path(path))
             return True
-        if "busy" not in output.err:
-            raise programs.failure(wwid_of(path), "dmsetup remove", output.reason)
         await guest_devices.release([path])
         await asyncio.sleep(pause_s)
     return False

@@ -77,7 +77,7 @@ class HostLuns:
 
     async def _examine(self, lun: Multipath, slots: asyncio.Semaphore) -> FoundLun:
         async with slots:
-            found = await survey.describe(lun)
+            found = survey.describe(lun)
             try:
                 return await self._lun(lun.wwid).work.read("contents", survey.examine(lun, found))
             except HostError as error:
@@ -85,7 +85,7 @@ class HostLuns:
 
     async def find(self, wwid: str) -> FoundLun:
         """See ``Luns``."""
-        return await self._lun(wwid).work.read("paths", survey.describe(devices.find_lun(wwid)))
+        return survey.describe(devices.find_lun(wwid))
 
     async def abilities(self, wwid: str) -> LunAbilities:
         """See ``Luns``."""
@@ -144,8 +144,7 @@ class HostLuns:
 
     async def gate(self, wwid: str) -> Gate:
         """See ``Luns``."""
-        lun = self._lun(wwid)
-        return await lun.work.read("gate", lun.gate.read())
+        return self._lun(wwid).gate.read()
 
     async def close_gate(self, wwid: str) -> None:
         """See ``Luns``."""
@@ -160,7 +159,7 @@ class HostLuns:
     async def remove_gate(self, wwid: str) -> None:
         """See ``Luns``."""
         lun = self._lun(wwid)
-        for path, device in (await active_volumes.list_devices(wwid)).items():
+        for path, device in active_volumes.list_devices(wwid).items():
             if not device.has_table:
                 await self.deactivate(path)
         await lun.work.result(lun.work.start_locked(lun.gate.remove), CHANGE_WAIT_S)
@@ -219,7 +218,7 @@ class HostLuns:
 
     async def active_volumes(self, wwid: str) -> dict[str, bool]:
         """See ``Luns``."""
-        found = await self._lun(wwid).work.read("devices", active_volumes.list_devices(wwid))
+        found = active_volumes.list_devices(wwid)
         return {path: device.is_open for path, device in found.items() if device.has_table}
 
     async def activate(self, paths: Collection[str]) -> None:

@@ -8,7 +8,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.storage.lun import Gate
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.disks.block_devices import read_text
-from girginosvm.hypervisor.lun import devices, programs
+from girginosvm.hypervisor.lun import devices, mapper, programs
 from girginosvm.hypervisor.lun.devices import SECTOR_BYTES
 
 
@@ -19,33 +19,29 @@ class GateDevice:
         self._wwid, self._name = wwid, devices.gate_name(wwid)
         self._changing = asyncio.Lock()
 
-    async def read(self) -> Gate:
+    def read(self) -> Gate:
         """Return what the table in use says. A gate that is being closed is open until its last write has ended."""
-        try:
-            rows = [line.split() for line in (await self._dmsetup("table", self._name)).splitlines() if line.strip()]
-        except HostError:
-            if devices.find_mapped(self._name) is None:
-                return Gate()
-            raise
-        is_closed = all(row[2] == "error" for row in rows)
-        size_bytes = sum(int(row[1]) for row in rows) * SECTOR_BYTES
+        if (gate := mapper.describe(self._name)) is None:
+            return Gate()
+        is_closed = all(target.kind == "error" for target in gate.targets)
+        size_bytes = sum(target.sectors for target in gate.targets) * SECTOR_BYTES
         return Gate(state="closed" if is_closed else "open", size_bytes=size_bytes)
 
     async def close(self, lock: int) -> None:
         """Replace the table by one that lets all fail. The kernel does that after the last request has ended."""
         async with self._changing:
-            gate = await self.read()
+            gate = self.read()
             if gate.state == "missing":
                 await self._create(lock)
             elif gate.state == "open" or not gate.size_bytes:  # one without a table was being created
                 await self._replace(lock, gate.size_bytes or devices.find_lun(self._wwid).size_bytes, "error")
-            if (await self.read()).state != "closed":
+            if self.read().state != "closed":
                 raise programs.failure(self._wwid, "dmsetup", phrase("the gate is still open"))
 
     async def open(self, lock: int) -> None:
         """Let the gate pass the whole LUN."""
         async with self._changing:
-            lun, gate = devices.find_lun(self._wwid), await self.read()
+            lun, gate = devices.find_lun(self._wwid), self.read()
             if gate.state == "missing":
                 await self._create(lock)
             if gate != Gate(state="open", size_bytes=lun.size_bytes) or self._is_suspended():
@@ -65,8 +61,8 @@ class GateDevice:
             await self._dmsetup("remove", "--retry", self._name, lock=lock)
 
     def _is_suspended(self) -> bool:
-        directory = devices.find_mapped(self._name)
-        return directory is not None and read_text(directory / "dm/suspended") == "1"
+        gate = mapper.describe(self._name)
+        return gate is not None and gate.is_suspended
 
     async def _create(self, lock: int) -> None:
         table = f"0 {devices.find_lun(self._wwid).size_bytes // SECTOR_BYTES} error"
@@ -76,14 +72,13 @@ class GateDevice:
         await self._dmsetup("load", self._name, "--table", f"0 {size_bytes // SECTOR_BYTES} {target}", lock=lock)
         await self._dmsetup("resume", "--nolockfs", self._name, lock=lock)
 
-    async def _dmsetup(self, command: str, *arguments: str, lock: int | None = None) -> str:
-        """A change ends with this process, so that it cannot come after those of the next one."""
+    async def _dmsetup(self, command: str, *arguments: str, lock: int) -> None:
+        """It ends with this process, so that it cannot come after those of the next one."""
         output = await programs.run(
-            "dmsetup", command, *arguments, lock=lock, timeout_s=programs.NO_LIMIT_S, ends_with_us=lock is not None
+            "dmsetup", command, *arguments, lock=lock, timeout_s=programs.NO_LIMIT_S, ends_with_us=True
         )
         if output.code:
             raise programs.failure(self._wwid, f"dmsetup {command}", output.reason)
-        return output.text
 
 
 def not_open(wwid: str) -> HostError:

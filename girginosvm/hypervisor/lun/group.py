@@ -15,7 +15,7 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.storage.lun import LunGroup, LunVolume, lun_pool_path
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.hypervisor.lun import contents, devices, programs
+from girginosvm.hypervisor.lun import contents, devices, mapper, programs
 from girginosvm.hypervisor.lun.active_volumes import mapped_name
 from girginosvm.hypervisor.lun.contents import MIN_LUN_BYTES, NOTES_AT, TAIL_BYTES, VOLUMES_AT
 from girginosvm.hypervisor.lun.gate import GateDevice, not_open
@@ -68,7 +68,7 @@ class VolumeGroup:
 
     async def create(self, lock: int, *, wipe: bool) -> None:
         """Create the volume group, or finish one that was begun."""
-        size_bytes = await self._require_gate()
+        size_bytes = self._require_gate()
         if size_bytes < MIN_LUN_BYTES:
             detail = phrase(
                 "LUN {wwid} is smaller than {size}; enlarge it on the array",
@@ -77,7 +77,7 @@ class VolumeGroup:
             )
             raise HostError("pool-unsuitable", detail)
         if wipe:
-            await self._require_unused()
+            self._require_unused()
             await self._wipe_signatures(lock)
         else:
             found, kind = await contents.examine(self._wwid, self._device, size_bytes)
@@ -105,7 +105,7 @@ class VolumeGroup:
 
     async def remove(self, lock: int) -> None:
         """Erase the volume group and the notes. A LUN without a pool stays as it is."""
-        size_bytes = await self._require_gate()
+        size_bytes = self._require_gate()
         if (await contents.examine(self._wwid, self._device, size_bytes))[0] != "pool":
             return
         if await self._exists() and (names := sorted({each.lv_name for each in await self._segments()} - {""})):
@@ -120,7 +120,7 @@ class VolumeGroup:
 
     async def grow(self, lock: int) -> None:
         """Let the volume group use the whole gate. It never shrinks, even if this host sees an old size."""
-        size_bytes = await self._require_gate()
+        size_bytes = self._require_gate()
         if _usable_bytes(size_bytes) > (await self.read()).capacity_bytes:
             await self._change(lock, "pvresize", *_size_options(size_bytes), self._device)
 
@@ -180,7 +180,7 @@ class VolumeGroup:
     async def remove_volume(self, lock: int, name: str) -> None:
         """Delete a volume, if it exists. LVM would also remove its device, which has to be a step of its own."""
         path = f"/dev/{self.name}/{name}"
-        if devices.find_mapped(mapped_name(path)):
+        if mapper.describe(mapped_name(path)):
             raise HostError("volume-failed", phrase("the disk {path} is still active on this node", path=path))
         with contextlib.suppress(_LostError):
             await self._change(lock, "lvremove", "--yes", f"{self.name}/{name}")
@@ -221,7 +221,7 @@ class VolumeGroup:
             )
             if not output.code:
                 return output
-            await self._require_gate()
+            self._require_gate()
             if lost := _lost_name(output):
                 raise self._lost(lost)
         if not await contents.has_label(self._wwid, self._device):
@@ -237,7 +237,7 @@ class VolumeGroup:
         output = await programs.run(*self._command_line(command), *arguments, stdin=lock, timeout_s=programs.NO_LIMIT_S)
         if not output.code:
             return
-        await self._require_gate()
+        self._require_gate()
         if lost := _lost_name(output):
             raise self._lost(lost)
         if re.search(r"insufficient (free|suitable)|exceeds maximum metadata size", output.err, re.IGNORECASE):
@@ -254,15 +254,15 @@ class VolumeGroup:
         """With --devices, LVM neither reads nor changes the host's devices file, and ignores its filters."""
         return "lvm", command, "--devices", self._device, "--config", f"{self._settings} {settings}"
 
-    async def _require_gate(self) -> int:
+    def _require_gate(self) -> int:
         """Return the size of the gate. Raises HostError unless it is open, and has a path."""
-        gate = await self._gate.read()
+        gate = self._gate.read()
         if gate.state != "open":
             raise not_open(self._wwid)
         devices.find_lun(self._wwid).require_paths()
         return gate.size_bytes
 
-    async def _require_unused(self) -> None:
+    def _require_unused(self) -> None:
         gate = devices.find_mapped(devices.gate_name(self._wwid))
         holders = (
             [*devices.find_lun(self._wwid).other_holders(), *(each.name for each in gate.glob("holders/*"))]

@@ -13,7 +13,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.storage.lun import FoundLun, LunPath
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor import process
-from girginosvm.hypervisor.lun import contents, programs
+from girginosvm.hypervisor.lun import contents, mapper, programs
 from girginosvm.hypervisor.lun.devices import Multipath
 
 _DAEMON_WAIT_S: Final = 10.0
@@ -45,10 +45,11 @@ async def is_registered_by_multipath(lun: Multipath) -> bool:
     return await _ask_multipathd("getprkey", "map", lun.name) != "none"
 
 
-async def describe(lun: Multipath) -> FoundLun:
+def describe(lun: Multipath) -> FoundLun:
     """Return size and paths. A path is up if it is connected, and has not failed multipath's last test."""
-    status = await programs.run("dmsetup", "status", "--noflush", lun.name)
-    failed, connected = re.findall(r"\b(\d+:\d+) F\b", status.text), lun.connected_paths()
+    device = mapper.describe(lun.name)
+    status = " ".join(target.status for target in device.targets) if device else ""
+    failed, connected = re.findall(r"\b(\d+:\d+) F\b", status), lun.connected_paths()
     paths = tuple(
         LunPath(device=path, is_up=path in connected and lun.attribute(path, "dev") not in failed)
         for path in lun.paths()
@@ -66,8 +67,8 @@ async def examine(lun: Multipath, found: FoundLun) -> FoundLun:
 
 async def _is_open(lun: Multipath) -> bool:
     for pause_s in _OPEN_PAUSES_S:
-        users = (await programs.run("dmsetup", "info", "-c", "--noheadings", "-o", "open", lun.name)).text.strip()
-        if not users.isdecimal() or int(users) <= len(list(lun.directory.glob("holders/*"))):
+        device = mapper.describe(lun.name)
+        if device is None or device.users <= len(list(lun.directory.glob("holders/*"))):
             return False
         await asyncio.sleep(pause_s)
     return True

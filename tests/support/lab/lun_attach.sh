@@ -1,9 +1,9 @@
 #!/bin/bash
-# lun_attach.sh INITIATOR ARRAY FRIENDLY_NAMES LUNS: what an administrator does on each host, with short time limits.
-# ARRAY is the last number of the array's addresses.
+# lun_attach.sh INITIATOR ARRAY FRIENDLY_NAMES LUNS SETTINGS: what an administrator does on each host, with short time
+# limits. ARRAY is the last number of the array's addresses, and SETTINGS the text of multipath.conf.
 set -eu
 modprobe --all iscsi_tcp sd_mod sg dm-multipath dm-service-time crc32c_generic 2>/dev/null || :
-mkdir -p /etc/iscsi /etc/multipath
+mkdir -p /etc/iscsi /etc/multipath/conf.d
 echo "InitiatorName=$1" >/etc/iscsi/initiatorname.iscsi
 cat >/etc/iscsi/iscsid.conf <<END
 node.session.timeo.replacement_timeout = 2
@@ -11,18 +11,12 @@ node.conn[0].timeo.noop_out_interval = 2
 node.conn[0].timeo.noop_out_timeout = 3
 node.conn[0].timeo.login_timeout = 3
 END
-cat >/etc/multipath.conf <<END
+echo "$5" >/etc/multipath.conf
+cat >/etc/multipath/conf.d/lab.conf <<END
 defaults {
-    find_multipaths no
     user_friendly_names $3
     polling_interval 1
     max_polling_interval 1
-}
-overrides {
-    no_path_retry queue
-    path_grouping_policy multibus
-    path_checker tur
-    prio const
 }
 END
 # udev is faster with only the rules for disks, device mapper, LVM and multipath.

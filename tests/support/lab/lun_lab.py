@@ -152,7 +152,8 @@ class LunHost(UserModeHost):
         super().wait_ready()
         self.restart_driver()
         script, names = Path(__file__).with_name("lun_attach.sh"), "yes" if self._has_friendly_names else "no"
-        self.run("bash", script, self.initiator, "100", names, str(self.lun_count), timeout=120)
+        settings = _manuals_multipath_conf((WWID, SECOND_WWID)[: self.lun_count])
+        self.run("bash", script, self.initiator, "100", names, str(self.lun_count), settings, timeout=120)
         self._wait_for_driver()
 
     def restart_driver(self) -> None:
@@ -194,6 +195,12 @@ class LunHost(UserModeHost):
         wait = "for _ in $(seq 600); do [ -s /run/luns.pid ] && exit; sleep 0.1; done; exit 1"
         if self.run("bash", "-c", wait, check=False, timeout=120).returncode:
             raise LabError(f"the driver of {self.name} did not start:\n{self.run('cat', '/run/luns.log').stdout}")
+
+
+def _manuals_multipath_conf(wwids: tuple[str, ...]) -> str:
+    """The example of the manual, with these LUNs in place of its own."""
+    (example,) = re.findall(r"```text\n(defaults .*?)```", (CHECKOUT / "docs/storage/lun.md").read_text(), re.DOTALL)
+    return re.sub(r'wwid "3\w+"', "\n    ".join(f'wwid "{wwid}"' for wwid in wwids), example)
 
 
 class LunLab(Startable):

@@ -13,6 +13,7 @@ import os
 import sys
 import time
 import traceback
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,8 @@ from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.lun.interface import Luns
 from tests.support.lab import lun_volume_server
 from tests.support.lab.lun_client import PORT, encode, receive
+
+_SLOW_CALL_S = 15
 
 
 @functools.cache
@@ -29,8 +32,21 @@ def driver() -> Luns:
     return HostLuns(Path("/run/girginosvm"))
 
 
+def log_waits(method: str) -> None:
+    """Log what the programs of the driver wait for, and which devices have requests."""
+    lines = [f"{file.parent.name}: {file.read_text().split()}" for file in Path("/sys/block").glob("*/inflight")]
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"PPid:\t{os.getpid()}\n" in (process / "status").read_text():
+                waits = Counter(file.read_text() for file in process.glob("task/*/wchan"))
+                words = (process / "cmdline").read_text().split("\0")
+                lines.append(f"{words[:5]}: {dict(waits)}")
+    logging.info("%s has taken %d s so far:\n  %s", method, _SLOW_CALL_S, "\n  ".join(lines))
+
+
 async def answer(method: str, arguments: tuple[Any, ...], options: dict[str, Any]) -> tuple[str, Any]:
     began = time.monotonic()
+    report = asyncio.get_running_loop().call_later(_SLOW_CALL_S, log_waits, method)
     try:
         if method == "keep_open":
             return "returned", lun_volume_server.keep_open(*arguments)
@@ -39,6 +55,8 @@ async def answer(method: str, arguments: tuple[Any, ...], options: dict[str, Any
         result = "refused", vars(error)
     except Exception:
         result = "failed", traceback.format_exc()
+    finally:
+        report.cancel()
     logging.info("%s%s %s after %.2f s: %.400s", method, arguments, result[0], time.monotonic() - began, result[1])
     return result
 

@@ -30,7 +30,7 @@ class Luns(Protocol):
         """Ask the array now. A host that is fenced can do that, too."""
 
     async def register(self, wwid: str, key: str) -> None:
-        """Register each path that is up, with APTPL, and reserve the LUN if nobody has."""
+        """Register each path that is up, with APTPL, and reserve the LUN if no host has."""
 
     async def wait_for_commands(self, wwid: str) -> None:
         """Return when no registration, activation or change of gate, notes or LVM's metadata runs on this host.

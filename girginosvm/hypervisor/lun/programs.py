@@ -118,7 +118,7 @@ class Work:
         self._overdue: dict[str, asyncio.Task[Any]] = {}
 
     def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Begin work that goes on even if nobody waits for it."""
+        """Begin work that goes on even if no caller waits for it."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._forget)

@@ -26,7 +26,7 @@ from tests.support.shared_pools import pool_command, report_shared_pool
 
 @dataclass
 class Guest:
-    """The memory of one QEMU. It reads its disk once, and then trusts that nobody else changes it."""
+    """The memory of one QEMU. It reads its disk once, and then trusts that no other writer changes it."""
 
     vm: str
     number: int

@@ -20,7 +20,7 @@ _SCSI_TIME_LIMIT_S: Final = 60  # after which a host sends a command again that 
 
 
 class Remains(msgspec.Struct, array_like=True):
-    """Old data in extents that nobody has overwritten with zeros since."""
+    """Old data in extents that were not overwritten with zeros since."""
 
     extents: Extents
     text: str

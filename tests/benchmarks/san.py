@@ -37,7 +37,7 @@ WRITE_RUNS = 9
 PARALLEL_CREATIONS = 8
 DISK_BYTES = 4 * MIB
 # The size of a write, how many are sent at once, and how many in a run.
-WRITES = ((4096, 1, 400), (4096, 16, 800), (MIB, 4, 40))
+WRITES = ((4096, 1, 1000), (4096, 16, 4000), (MIB, 4, 150))
 _SYSTEM_ID = 'global/system_id_source="lvmlocal" local/system_id="girginosvm-lun"'
 _HALT = b"\xfa\xf4\xeb\xfd"  # cli, hlt, and a jump back to it
 

@@ -47,7 +47,8 @@ class LunVolumes:
         self._luns, self._access = luns, access
         self._changes: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by the path of a disk
         self._reads: dict[str, Batches[LunGroup]] = {}  # by WWID
-        self._activations: defaultdict[str, Batches[None]] = defaultdict(partial(Batches, luns.activate))
+        self._activations: defaultdict[str, Batches[None]] = defaultdict(partial(Batches, self._activate_batch))
+        self._activating: set[str] = set()  # such a volume has its device a moment before udev has made its link
 
     async def read_marker(self, place: str) -> str | None:
         """Return the WWID, which tells a LUN from all others."""
@@ -185,7 +186,7 @@ class LunVolumes:
     async def _activate(self, pool: str, paths: Collection[str]) -> None:
         """No command outlasts this call, since the rows of its volumes may end afterwards."""
         active = await self._luns.active_volumes(wwid_of(pool))
-        if not (inactive := [path for path in paths if path not in active]):
+        if not (inactive := [path for path in paths if path not in active or path in self._activating]):
             return
         command = self._activations[pool].add(inactive)
         try:
@@ -194,6 +195,16 @@ class LunVolumes:
             if error.code != "volume-lost":
                 raise
             await self._luns.activate(inactive)  # the lost one may be that of another VM
+
+    async def _activate_batch(self, paths: Collection[str]) -> None:
+        """The command before this one may have had the same volumes, as after each fence."""
+        active = await self._luns.active_volumes(wwid_of(min(paths)))
+        if inactive := [path for path in paths if path not in active]:
+            self._activating.update(inactive)
+            try:
+                await self._luns.activate(inactive)
+            finally:
+                self._activating.difference_update(inactive)
 
     @contextlib.asynccontextmanager
     async def _filled(self, spec: VolumeSpec) -> AsyncIterator[None]:

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import functools
 import itertools
+from unittest.mock import patch
 
 import pytest
 
@@ -303,6 +304,27 @@ async def test_calls_at_the_same_time_share_commands_and_a_lost_disk_fails_only_
     assert (b.steps.count("read_group"), b.steps.count("activate")) == (1, 1)
     lost, _ = await asyncio.gather(code_of(b.pools.open_disks([OTHER])), b.pools.open_disks(paths[:1]))
     assert (lost, set(await b.luns.active_volumes(WWID))) == ("volume-lost", set(paths))
+
+
+@with_hosts
+async def test_volume_that_is_being_activated_is_awaited_and_not_activated_again(a, b):
+    await a.volumes.ensure(disk())
+    activate, ends = b.luns.activate, []
+
+    async def activate_slowly(paths):
+        await asyncio.sleep(1)
+        await activate(paths)
+        await asyncio.sleep(1)  # for udev
+        ends.append("command")
+
+    async def open_after(seconds):
+        await asyncio.sleep(seconds)
+        await b.pools.open_disks([DISK])
+        ends.append("caller")
+
+    with patch.object(b.luns, "activate", activate_slowly):
+        await asyncio.gather(*map(open_after, (0, 0.5, 1.5)))
+    assert ends == ["command", "caller", "caller", "caller"]
 
 
 @with_hosts

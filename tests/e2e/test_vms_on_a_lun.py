@@ -97,7 +97,7 @@ def test_disk_moves_between_the_lun_and_a_directory(lab: LunLab, power: str) -> 
     lab.counter("web", "--pool default")
     if power == "stopped":
         lab.cli("vm stop web --force")
-    for options in ("san --target h2", "default", "san", "default --target h1"):
+    for options in ("san", "default --target h2", "san --target h1", "default"):
         lab.cli(f"vm migrate web --to-pool {options}")
         assert lab.show("web")["disks"][0]["pool"] == options.split()[0]
         is_due = (power, options) == ("running", "san")  # QEMU keeps the disk's reaction to errors

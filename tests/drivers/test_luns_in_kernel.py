@@ -181,8 +181,9 @@ async def test_question_and_fence_go_on_when_a_path_has_just_failed(hosts):
 
 def restart_array(lab, *, has_tas):
     lab.array.report_aborts(has_tas)
+    read = "dd if=$path of=/dev/null bs=4096 count=1 iflag=direct status=none"  # sg_turs can succeed before the login
     for host in lab.hosts:
-        host.shell("for path in /dev/sd?; do until sg_turs $path; do sleep 0.2; done; done")
+        host.shell(f"for path in /dev/sd?; do until {read}; do sleep 0.2; done; done")
 
 
 async def test_abilities_show_the_bit_tas_and_a_key_of_multipathd(hosts):

@@ -246,7 +246,8 @@ def test_pool_grows_with_its_lun(lab: Lab) -> None:
 def test_deletion_frees_the_volumes_and_then_the_lun(lab: Lab) -> None:
     for vm in lab.cli("vm list"):
         lab.cli(f"vm delete {vm['name']} --force --purge --yes")
-    wait_until(lambda: lab.free_bytes() == lab.api.call("GET", "/v1/pools/san")["capacity_bytes"], 120, "the space")
+    group = lab.group()  # the pool's figures follow only changes of 1%, and these disks are smaller
+    assert (group.volumes, group.free_bytes) == ((), group.capacity_bytes)
     lab.cli("storage pool delete san --yes")
     for host in lab.lab.hosts:
         wait_until(lambda h=host: h.shell("dmsetup ls").split()[::2] == [h.map_name], 60, "the end of the gate")

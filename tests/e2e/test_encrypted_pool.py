@@ -102,7 +102,9 @@ def test_cleared_tpm_locks_the_pool_until_the_named_command_is_run(host: TpmServ
     assert node["problem"].endswith("girginosvm storage pool unlock safe --node h1")
     operate(host, "POST", "/v1/pools/safe/unlock", node="h1")
     wait_for_guest(host, "F")
-    assert [(each["encryption"], each["problem"]) for each in host.get("/v1/pools/safe")["nodes"]] == [("tpm", "")]
+    # While the guest starts, LVM can answer so late that one report of the pool says so.
+    pool = wait_for(host, "/v1/pools/safe", lambda pool: pool["nodes"][0]["problem_code"] != "pool-unreadable")
+    assert [(each["encryption"], each["problem"]) for each in pool["nodes"]] == [("tpm", "")]
 
 
 def test_deleted_pool_leaves_no_header_and_no_key(host: TpmServiceHost) -> None:

@@ -51,7 +51,7 @@ def open_state_machine(
     open it.
     """
     try:
-        return SqliteStateMachine(path, registry, log, incarnation=incarnation, node=node)
+        return SqliteStateMachine(path, registry, log, incarnation=incarnation, node=node, checkpoint_thread=True)
     except (apsw.CorruptError, apsw.NotADBError) as error:
         raise HostError(
             "database-damaged",
@@ -70,7 +70,16 @@ class SqliteStateMachine:
     of each entry before the next one is applied; it must return at once and raise nothing.
     """
 
-    def __init__(self, path: Path, registry: Registry, log: Logger, *, incarnation: str, node: str = "") -> None:
+    def __init__(
+        self,
+        path: Path,
+        registry: Registry,
+        log: Logger,
+        *,
+        incarnation: str,
+        node: str = "",
+        checkpoint_thread: bool = False,
+    ) -> None:
         commands: dict[str, type[Command]] = {**registry.commands, MigrateSchema.action.name: MigrateSchema}
         self._path = path
         self._authorizer = SqlAuthorizer()
@@ -87,7 +96,7 @@ class SqliteStateMachine:
             self._db.authorizer = self._authorizer
             self._schema.initialize(self._db, incarnation, self.supported_level)
             self._load_position()
-            self._checkpoints = Checkpoints(self._db, path, log)
+            self._checkpoints = Checkpoints(self._db, path, log, in_background=checkpoint_thread)
             self._executor = EntryExecutor(
                 self._db,
                 self._authorizer,
@@ -182,8 +191,8 @@ class SqliteStateMachine:
         except OSError as error:
             raise SnapshotRejected(f"it cannot be installed now: {error.strerror}") from error
         except apsw.FullError as error:
-            with contextlib.suppress(apsw.Error), self._lock:
-                self._db.execute("pragma wal_checkpoint(truncate)").fetchall()  # frees the space of the partial copy
+            with self._lock:
+                self._checkpoints.free_space()  # that of the partial copy
             raise SnapshotRejected("it cannot be installed now: the disk of the database is full") from error
         except apsw.Error as error:
             raise ApplyHalted(
@@ -226,7 +235,7 @@ class SqliteStateMachine:
     def close(self) -> None:
         """Close the database."""
         with self._lock:
-            self._db.close()
+            self._checkpoints.close()
 
     def apply(self, entry: Entry) -> ApplyResult:
         """Apply an entry. Raises nothing but ApplyHalted. An entry that was applied before changes nothing."""

@@ -27,7 +27,7 @@ from tests.benchmarks.concurrent_clients import (
 from tests.benchmarks.etcd import Etcd, find_or_unpack_etcd
 from tests.benchmarks.list_requests import TOKEN
 from tests.benchmarks.process_usage import CpuTimeMeter
-from tests.benchmarks.result_table import format_latencies, print_row
+from tests.benchmarks.result_table import format_latencies, percentile_99, print_row, ratio
 from tests.support.certificates import Authority
 from tests.support.node_processes import Node
 from tests.support.ports import free_port
@@ -145,6 +145,13 @@ async def _measure(nodes: list[Node], etcd: Etcd) -> None:
             f"HTTP, three nodes, {count} clients",
             f"{writes_per_s(latencies_ms):,.0f} /s",
             f"{format_latencies(latencies_ms)}; {etcd_comparison}",
+        )
+        slow_ms, etcd_slow_ms = percentile_99(latencies_ms), percentile_99(etcd_latencies_ms)
+        print_row(
+            "  99th percentile",
+            f"{slow_ms:.1f} ms",
+            f"etcd {etcd_slow_ms:.1f} ms: {ratio(slow_ms, etcd_slow_ms)}; "
+            f"slowest {max(latencies_ms):.0f} ms, etcd {max(etcd_latencies_ms):.0f} ms",
         )
         ms_per_process, etcd_cpu_ms = (
             cpu_meter.ms_per_write(len(latencies_ms)),

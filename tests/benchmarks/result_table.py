@@ -38,10 +38,15 @@ def format_range(values: Iterable[float], unit: str) -> str:
     return f"{statistics.median(ordered):,.1f} {unit} ({ordered[0]:,.1f}-{ordered[-1]:,.1f})"
 
 
+def percentile_99(values: Iterable[float]) -> float:
+    ordered = sorted(values)
+    return ordered[int(len(ordered) * 0.99)]
+
+
 def format_latencies(durations_ms: Iterable[float]) -> str:
     """Return the median and the 99th percentile of latencies in ms as text."""
     ordered = sorted(durations_ms)
-    return f"p50 {ordered[len(ordered) // 2]:.1f} ms, p99 {ordered[int(len(ordered) * 0.99)]:.1f} ms"
+    return f"p50 {ordered[len(ordered) // 2]:.1f} ms, p99 {percentile_99(ordered):.1f} ms"
 
 
 def file_system_of(path: Path) -> str:

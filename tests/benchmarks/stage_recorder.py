@@ -58,6 +58,7 @@ def record_raft_process() -> None:
     from girginosvm.raft.consensus import proposals
     from girginosvm.raft.ipc import server
     from girginosvm.raft.log import journal_writer
+    from girginosvm.state import checkpoints
 
     record_calls(cluster_node.ClusterNode, "submit", "raft: received from agent")
     record_calls(raw_node.RawNode, "propose", "raft: proposed to node")
@@ -69,6 +70,8 @@ def record_raft_process() -> None:
     record_calls(apply_thread.ApplyThread, "submit", "apply: submitted")
     record_calls(apply_thread.ApplyThread, "_run_task", "apply: started")
     record_returns(apply_thread.ApplyThread, "_run_task", "apply: done")
+    record_calls(checkpoints.Checkpoints, "run_if_due", "checkpoint: started")
+    record_returns(checkpoints.Checkpoints, "run_if_due", "checkpoint: done")
     record_calls(proposals.ProposalQueue, "on_applied", "raft: applied")
     record_calls(server._ClientConnection, "_send_result", "raft: answered")
 

@@ -1,5 +1,5 @@
 """Where the time of one write goes: three nodes, one HTTP client, and the median time between two stages. For the
-leader all stages, for the followers only the flush."""
+leader all stages, for the followers only the flush. Then how long checkpoints hold up 8 clients."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from pathlib import Path
 import aiohttp
 
 from tests.benchmarks import http_writes
-from tests.benchmarks.result_table import print_row
+from tests.benchmarks.concurrent_clients import ROUNDS
+from tests.benchmarks.result_table import format_latencies, format_range, print_row
 from tests.support.node_processes import Node
 
 WRITES = 300
@@ -36,13 +37,18 @@ LEADER_STAGES = (
     "agent: answered",
 )
 FLUSH_STAGES = ("flush: submitted", "flush: started", "flush: done")
+ROLES = ("leader", "follower 1", "follower 2")
 StageTimes = dict[str, list[int]]
+
+
+def _writer(node: Node) -> tuple[http_writes.HttpWrite, ssl.SSLContext]:
+    tls = ssl.create_default_context(cafile=str(node.root / "var/lib/girginosvm/pki/ca.crt"))
+    return http_writes.girginosvm_writer(f"https://127.0.0.1:{node.port}"), tls
 
 
 async def _send_writes(node: Node) -> list[tuple[int, int]]:
     """Return start and end of each write in ns."""
-    tls = ssl.create_default_context(cafile=str(node.root / "var/lib/girginosvm/pki/ca.crt"))
-    write = http_writes.girginosvm_writer(f"https://127.0.0.1:{node.port}")
+    write, tls = _writer(node)
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=tls, limit=1)) as session:
         spans = []
         for _ in range(WRITES):
@@ -80,6 +86,12 @@ def _print_gaps(paths: list[list[int]], stages: tuple[str, ...], title: str) -> 
         print_row(f"  {title}{start} -> {end}", f"{statistics.median(gaps_ns) / 1000:,.0f} us" if gaps_ns else "-")
 
 
+def _print_checkpoints(name: str, records: StageTimes, since_ns: int) -> None:
+    spans = zip(records["checkpoint: started"], records["checkpoint: done"], strict=True)
+    waits_ms = [(ended - began) / 1e6 for began, ended in spans if began > since_ns and ended - began > 1e6]
+    print_row(f"  {name}: waits for checkpoints, above 1 ms", str(len(waits_ms)), format_range(waits_ms or [0], "ms"))
+
+
 def measure(folder: Path) -> None:
     """Measure in `folder`."""
     records_folder = folder / "records"
@@ -88,6 +100,8 @@ def measure(folder: Path) -> None:
         folder / "nodes", module="tests.benchmarks.stage_recorder", STAGES=str(records_folder)
     ) as nodes:
         spans = asyncio.run(_send_writes(nodes[0]))
+        write, tls = _writer(nodes[0])
+        latencies_ms = [ms for _ in range(ROUNDS) for ms in asyncio.run(http_writes.run_http_clients(write, 8, tls))]
         pids = [[str(node.pid(name)) for name in ("raft", "agent")] for node in nodes]
         for node in nodes:
             node.stop()
@@ -105,7 +119,7 @@ def measure(folder: Path) -> None:
     )
     _print_gaps(paths, ("client", *LEADER_STAGES, "client"), "")
     proposed_position = 1 + LEADER_STAGES.index(PROPOSED)
-    for name, node_records in zip(("leader", "follower 1", "follower 2"), records, strict=True):
+    for name, node_records in zip(ROLES, records, strict=True):
         flushes = []
         for path in paths:
             proposed_at = path[proposed_position]
@@ -113,3 +127,6 @@ def measure(folder: Path) -> None:
             if times:
                 flushes.append([proposed_at, *times])
         _print_gaps(flushes, (PROPOSED, *FLUSH_STAGES), f"{name}: ")
+    print_row("writes of 8 clients", f"{len(latencies_ms):,}", format_latencies(latencies_ms))
+    for name, node_records in zip(ROLES, records, strict=True):
+        _print_checkpoints(name, node_records, spans[-1][1])

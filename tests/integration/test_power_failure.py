@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from tempfile import TemporaryDirectory
 
@@ -13,15 +12,23 @@ from tests.support.node_processes import create_qcow2
 from tests.support.vm_pair import host_of, migrate, power_of, run_vm, wait_for_end
 
 
-def lose_power(node, flushed_bytes):
-    """End the processes, and cut the write-ahead log back to the size that it had at the kernel's last writeback."""
+def read_database_files(node):
+    """Return the content of the database and of its write-ahead log at one moment."""
+    node.pause()
+    files = {path: path.read_bytes() for path in sorted(node.root.rglob("db/state.db*")) if path.suffix != ".db-shm"}
+    node.resume()
+    return files
+
+
+def lose_power(node, flushed_files):
+    """End the processes, and give the files of the database the content that they had at the last flush."""
     node.end_after_kill()
     node.pause()
     for process in ("agent", "raft"):
         node.kill(process)
-    database = node.root / "var/lib/girginosvm/db"
-    os.truncate(database / "state.db-wal", flushed_bytes)
-    (database / "state.db-shm").unlink()
+    for path, content in flushed_files.items():
+        path.write_bytes(content)
+    (node.root / "var/lib/girginosvm/db/state.db-shm").unlink()
 
 
 def test_host_that_boots_before_the_others_starts_its_vms_but_not_the_one_that_it_has_just_given_away(tmp_path):
@@ -34,10 +41,10 @@ def test_host_that_boots_before_the_others_starts_its_vms_but_not_the_one_that_i
         source.wait_for("/v1/nodes", lambda reply: [node["state"] for node in reply["items"]] == ["ready"] * 2)
         moved, kept = run_vm(nodes), run_vm(nodes)
 
-        flushed_bytes = (source.root / "var/lib/girginosvm/db/state.db-wal").stat().st_size
+        flushed_files = read_database_files(source)
         host_of(source).delay("migrations.discard", 60_000)  # the power fails before the source has cleaned up
         assert wait_for_end(source, migrate(source, moved, target="n2"))["state"] == "done"
-        lose_power(source, flushed_bytes)
+        lose_power(source, flushed_files)
         host_of(source).delay("migrations.discard", 0)
         FakeDomains(host_of(source)).kill(kept, reason="")
 

@@ -28,10 +28,14 @@ START_MS = 1_800_000_000_000
 class StateMachineHarness:
     """`log` contains all applied entries; the first one creates the tables. `at_ms` is the time of the last one."""
 
-    def __init__(self, path: Path, registry: Registry = sample_feature.REGISTRY) -> None:
+    def __init__(
+        self, path: Path, registry: Registry = sample_feature.REGISTRY, *, checkpoint_thread: bool = False
+    ) -> None:
         self.path = path
         self.registry = registry
-        self.machine = SqliteStateMachine(path, registry, Logger(), incarnation="harness")
+        self.machine = SqliteStateMachine(
+            path, registry, Logger(), incarnation="harness", checkpoint_thread=checkpoint_thread
+        )
         self.reader = dbs.open_reader(path)
         self.log: list[Entry] = []
         self.at_ms = max(START_MS, self.machine.last_timestamp_ms())

@@ -61,6 +61,7 @@ def is_file_complete(harness: StateMachineHarness) -> bool:
 
 def test_checkpoint_runs_when_the_write_ahead_log_has_grown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpoints, "_CHECKPOINT_PAGES", 60)
+    monkeypatch.setattr(checkpoints, "_PORTION_PAGES", 10)
     harness = StateMachineHarness(tmp_path / "state.db")
     results = set()
     for _ in range(30):
@@ -76,6 +77,7 @@ def test_failed_checkpoint_is_logged_and_repeated(
 ) -> None:
     """SQLite ignores errors of its automatic checkpoints, and the next flush succeeds without writing anything."""
     monkeypatch.setattr(checkpoints, "_CHECKPOINT_PAGES", 20)
+    monkeypatch.setattr(checkpoints, "_PORTION_PAGES", 10)
     harness = StateMachineHarness(tmp_path / "state.db")
     assert harness.machine.checkpoint() == 1
     harness.run(MakeToy(name="top"))  # SQLite starts a new write-ahead log and flushes it

@@ -7,6 +7,9 @@ import os
 import sys
 
 _DAEMONS = ("agent", "raft", "guard", "worker", "selftest")
+# Libraries import these modules if they can, for functions that the daemon does not use: pysyncobj for its own
+# transport, msgspec for older Pythons, and asyncio for TLS.
+_UNUSED_MODULES = {"raft": ("cryptography.fernet", "typing_extensions"), "guard": ("ssl", "typing_extensions")}
 
 
 def main() -> int:
@@ -105,10 +108,10 @@ def _run_daemon(command: str, words: list[str]) -> int:
     # tenth of the start. Every connection of this program has a context of its own.
     ca_variables = {name: os.environ.get(name) for name in ("SSL_CERT_FILE", "SSL_CERT_DIR")}
     os.environ.update(dict.fromkeys(ca_variables, os.devnull))
+    hidden = [name for name in _UNUSED_MODULES.get(command, ()) if name not in sys.modules]
+    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]
     # The compiler includes only modules that are named literally.
     if command == "raft":
-        # pysyncobj imports this module if it can, with 7 MiB of `cryptography`, for a transport that we replace.
-        sys.modules.setdefault("cryptography.fernet", None)  # type: ignore[arg-type]
         module = import_module("girginosvm.daemon.raft_process.main")
     elif command == "agent":
         module = import_module("girginosvm.daemon.agent.main")
@@ -118,6 +121,8 @@ def _run_daemon(command: str, words: list[str]) -> int:
         module = import_module("girginosvm.daemon.portal_process")
     else:
         module = import_module("girginosvm.daemon.selftest")
+    for name in hidden:
+        del sys.modules[name]
     for name, value in ca_variables.items():
         del os.environ[name]
         if value is not None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import ipaddress
 import re
 import tomllib
@@ -254,6 +253,8 @@ def _describe_source(name: str, source: str) -> str:
 
 def _suggestion(name: str, source: str) -> str:
     """Return a hint with the most similar setting, written as in the source, or an empty string."""
+    import difflib  # only for a mistake
+
     close = difflib.get_close_matches(
         name, [name for name in (*_TYPES, *UNUSED_SETTINGS) if name != "root"], n=1, cutoff=0.75
     )

@@ -23,6 +23,7 @@ from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.holdings import Holding
 from girginosvm.core.host.vm_types import HostView
+from girginosvm.core.system.heap import trim_heap
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_position, verify_from, verify_tail
 from girginosvm.state.fingerprint import rows_digest
@@ -60,6 +61,10 @@ _POSITION: Final = "SELECT applied_index, at_ms, incarnation, feature_level FROM
 _STEPS_PER_CHECK: Final = 20_000  # of SQLite's virtual machine, between two checks of the deadline: about 1 ms
 MAX_INLINE_READ_S: Final = 0.004  # how long a read may block the event loop
 _MAX_CACHED: Final = 32
+# A connection needs 1.5 MiB for the schema and its statements. Short reads share one: they take turns at the
+# interpreter lock anyway. A read that has waited this long opens another, which is closed after a time without that.
+_WAIT_FOR_CONNECTION_S: Final = 0.01
+_KEEP_CONNECTIONS_S: Final = 10.0
 
 
 class Reader(Database):
@@ -144,6 +149,8 @@ class ReaderPool:
         self._path = path
         self._later_tables = later_tables
         self._idle_connections: queue.SimpleQueue[apsw.Connection] = queue.SimpleQueue()
+        self._has_connection = False
+        self._keep_connections_until_s = 0.0
         self._threads = ThreadPoolExecutor(count, thread_name_prefix="read")
         self._inline_connection: apsw.Connection | None = None
         self._inline_deadline_s = 0.0
@@ -230,15 +237,26 @@ class ReaderPool:
             raise too_slow from error
 
     def _run_in_thread(self, fetch: Callable[[Reader], T], deadline: float) -> T:
-        try:
-            db = self._idle_connections.get_nowait()
-        except queue.Empty:
-            db = open_reader(self._path)
+        db = self._take_connection()
         db.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS_PER_CHECK)
         try:
             return self._run_in_transaction(db, fetch)
         finally:
+            self._return_connection(db)
+
+    def _take_connection(self) -> apsw.Connection:
+        try:
+            return self._idle_connections.get(self._has_connection, _WAIT_FOR_CONNECTION_S)
+        except queue.Empty:
+            self._has_connection, self._keep_connections_until_s = True, time.monotonic() + _KEEP_CONNECTIONS_S
+            return open_reader(self._path)
+
+    def _return_connection(self, db: apsw.Connection) -> None:
+        if self._idle_connections.empty() or time.monotonic() < self._keep_connections_until_s:
             self._idle_connections.put(db)
+        else:
+            db.close()
+            trim_heap()
 
     def _run_in_transaction(self, db: apsw.Connection, fetch: Callable[[Reader], T]) -> T:
         try:
@@ -251,10 +269,17 @@ class ReaderPool:
                 with contextlib.suppress(apsw.InterruptError):
                     db.execute("ROLLBACK")
 
+    def close_idle_connections(self) -> None:
+        """Free the memory of the threads' connections, for a user that reads rarely. The next read opens one."""
+        self._has_connection = False
+        with contextlib.suppress(queue.Empty):
+            while True:
+                self._idle_connections.get_nowait().close()
+        trim_heap()
+
     def close(self) -> None:
         """End the threads and close all connections."""
         self._threads.shutdown(wait=True, cancel_futures=True)
-        while not self._idle_connections.empty():
-            self._idle_connections.get_nowait().close()
+        self.close_idle_connections()
         if self._inline_connection is not None:
             self._inline_connection.close()

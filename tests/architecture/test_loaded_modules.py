@@ -42,6 +42,7 @@ for feature in REGISTRY.features:
         feature.reconcilers(None)
 """
 RARELY_USED = ("acme", "asyncssh", "fido2", "joserfc", "markdown_it", "pycdlib", "pyrage", "rich", "yaml", "zstandard")
+RARELY_USED += ("difflib", "statistics", "tarfile")
 
 
 def loaded_modules(daemon: str, code: str) -> tuple[set[str], set[str]]:
@@ -59,7 +60,15 @@ def raft_modules() -> tuple[set[str], set[str]]:
 def test_raft_process_loads_nothing_of_the_agent(raft_modules: tuple[set[str], set[str]]):
     started, _ = raft_modules
     own = (f"girginosvm.{name}" for name in ("backup", "cli", "daemon.agent", "daemon.api", "http", "hypervisor"))
-    libraries = ("aiohttp", "argon2", "cryptography.hazmat", "http.client", "sqlite3", *RARELY_USED)
+    libraries = (
+        "aiohttp",
+        "argon2",
+        "cryptography.hazmat",
+        "http.client",
+        "sqlite3",
+        "typing_extensions",
+        *RARELY_USED,
+    )
     assert {"girginosvm.features.registry", "pysyncobj"} <= started
     assert started & {*own, *libraries} == set()
     assert {name for name in started if name.endswith(("reconciler", "handlers"))} == set()
@@ -77,3 +86,9 @@ def test_agent_loads_no_library_of_rare_tasks():
     _, loaded = loaded_modules("agent", LOAD_FEATURES)
     assert "girginosvm.features.vm.vm.on_host.reconciler" in loaded
     assert loaded & {"girginosvm.cli", "pysyncobj", "sqlite3", *RARELY_USED} == set()
+
+
+def test_guard_loads_no_tls_and_no_feature():
+    started, _ = loaded_modules("guard", "")
+    assert "girginosvm.hypervisor.lease.guard" in started
+    assert started & {"_ssl", "apsw", "girginosvm.features", "typing_extensions"} == set()

@@ -29,6 +29,7 @@ from tests.benchmarks import (
     held_changes,
     host_upgrade,
     http_writes,
+    idle_memory,
     import_file,
     import_guest,
     import_pause,
@@ -65,7 +66,7 @@ from tests.support.node_processes import Node, create_qcow2
 
 # The names for ONLY.
 BENCHMARKS = {
-    "start": "start time of the command line, idle processes",
+    "start": "start time of the command line; idle processes, and their memory beside the previous release",
     "exe": "the compiled build: size, start time, memory",
     "commits": "commits of a single node",
     "cluster": "commits and failover of three members, beside etcd",
@@ -109,6 +110,7 @@ BENCHMARKS = {
 }
 # The benchmarks in the order in which they run. The first ones get a folder, and the others start labs.
 _IN_FOLDER = (
+    ("start", idle_memory),
     ("exe", compiled_build),
     ("cluster", raft_cluster),
     ("large", large_cluster),

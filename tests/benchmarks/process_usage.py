@@ -13,9 +13,9 @@ IDLE_S = 5.0
 _ESTABLISHED = "01"  # include/net/tcp_states.h
 
 
-def resident_mib(pid: int) -> float:
-    """Return the resident memory of a process."""
-    row = next(row for row in Path(f"/proc/{pid}/status").read_text().splitlines() if row.startswith("VmRSS"))
+def resident_mib(pid: int, field: str = "VmRSS") -> float:
+    """Return the resident memory of a process; with "RssAnon" without the pages of files, which processes share."""
+    row = next(row for row in Path(f"/proc/{pid}/status").read_text().splitlines() if row.startswith(field))
     return int(row.split()[1]) / 1024
 
 

@@ -164,6 +164,7 @@ class UpgradeManager:
         if not is_recorded or log_time_ms - row["at_ms"] >= _REPORT_INTERVAL_MS:
             await self.propose_command(report)
         self._next_report_check_ms = self._clock.monotonic_ms() + _REPORT_CHECK_INTERVAL_MS
+        self._readers.close_idle_connections()
 
     async def _continue_backfill(self) -> None:
         """Propose one batch, if a schema change has rows left."""
@@ -175,6 +176,7 @@ class UpgradeManager:
             self._is_backfilling = True
         else:
             self._backfilled_level = level
+            self._readers.close_idle_connections()
 
     async def _raise_level(self) -> None:
         """Raise the feature level to what all voters support, unless an update holds it.

@@ -145,3 +145,21 @@ async def test_lifted_deadline_counts_for_its_own_task_only(database: Database) 
     assert await database.readers.read(database.count(300_000), deadline_s=0) == 300_000
     with pytest.raises(Unavailable, match="took longer than 0 s"):
         await asyncio.create_task(database.readers.read(database.count(300_000), deadline_s=0))
+
+
+async def test_further_connections_are_open_only_while_reads_wait_for_one(database: Database, monkeypatch) -> None:
+    def count_connections() -> int:
+        return sum(db.filename == database.writer.filename for db in apsw.connections()) - 1
+
+    monkeypatch.setattr("girginosvm.state.reader._KEEP_CONNECTIONS_S", 600)
+    barrier = threading.Barrier(4, timeout=60)
+    await asyncio.gather(*(database.readers.read(lambda _: barrier.wait(), deadline_s=60) for _ in range(4)))
+    await database.readers.read(database.index)
+    assert count_connections() == 4
+    database.readers._keep_connections_until_s = 0
+    for _ in range(4):
+        await database.readers.read(database.index)
+    assert count_connections() == 1
+    monkeypatch.setattr("girginosvm.state.reader._WAIT_FOR_CONNECTION_S", 60)
+    assert await asyncio.gather(*(database.readers.read(database.index) for _ in range(20))) == [1] * 20
+    assert count_connections() == 1

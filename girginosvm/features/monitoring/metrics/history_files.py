@@ -7,8 +7,8 @@ in rings of their own. So a file of an earlier release lacks only them, and that
 from __future__ import annotations
 
 import math
+import operator
 import os
-import statistics
 import struct
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -102,7 +102,7 @@ def merge(own: LoadHistory, others: list[LoadHistory]) -> LoadHistory:
     def series(name: str) -> list[float | None]:
         parts = [dict(zip(part.times, getattr(part, name), strict=True)) for part in (own, *others)]
         steps = ([value for part in parts if (value := part.get(time_s)) is not None] for time_s in own.times)
-        return [round(statistics.fmean(values), 1) if values else None for values in steps]
+        return [round(math.fsum(values) / len(values), 1) if values else None for values in steps]
 
     return LoadHistory(own.step_s, own.times, *map(series, Load.__struct_fields__))
 
@@ -120,7 +120,7 @@ def _year_from_month(data: bytes) -> bytes:
     ring = bytearray(year.steps * _RECORD.size)
     for start_s, hours in sorted(days.items()):
         counts, rows = zip(*hours, strict=True)
-        averages = (statistics.fmean(column, counts) for column in zip(*rows, strict=True))
+        averages = (math.fsum(map(operator.mul, column, counts)) / sum(counts) for column in zip(*rows, strict=True))
         _RECORD.pack_into(ring, year.offset(start_s) - _YEAR_OFFSET, start_s, sum(counts), *averages)
     return bytes(ring)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import difflib
 from collections.abc import Callable
 from typing import Final, Literal, TypeVar
 
@@ -41,6 +40,8 @@ def _other_ways() -> Message:
 
 
 def _hint_for_unlisted(name: str) -> Message:
+    import difflib  # only for a mistake
+
     if similar := difflib.get_close_matches(name.lower(), DISTRIBUTIONS, n=1):
         return phrase("did you mean {name}? If not, {other_ways}", name=similar[0], other_ways=_other_ways())
     return _other_ways()

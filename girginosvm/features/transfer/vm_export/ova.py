@@ -6,7 +6,6 @@ The OVF names devices that other hypervisors have, and not virtio: an LSI Logic 
 from __future__ import annotations
 
 import hashlib
-import tarfile
 from collections.abc import Sequence
 from typing import Final
 from xml.etree import ElementTree as ET
@@ -29,6 +28,7 @@ _VMDK: Final = "http://www.vmware.com/interfaces/specifications/vmdk.html#stream
 _OTHER, _PROCESSOR, _MEMORY, _SCSI_CONTROLLER, _ETHERNET, _DISK = 1, 3, 4, 6, 10, 17
 _OTHER_64_BIT: Final = 102
 _SCSI_UNITS: Final = (*range(7), *range(8, 16))  # 7 is the controller itself
+_BLOCK_BYTES: Final = 512  # of tar
 _USTAR_LIMIT_BYTES: Final = 8 * GIB
 
 
@@ -44,19 +44,21 @@ def frame(vm: VmSpec, disks: Sequence[ImageFacts], time_s: int) -> list[bytes]:
     for name, disk in files.items():
         parts[-1] += _header(name, disk.file_bytes, time_s)
         parts.append(_padding(disk.file_bytes))
-    parts[-1] += bytes(2 * tarfile.BLOCKSIZE)
+    parts[-1] += bytes(2 * _BLOCK_BYTES)
     return parts
 
 
 def _header(name: str, size_bytes: int, time_s: int) -> bytes:
     """The standard asks for ustar. For a file that is too large for it, vSphere reads GNU's format, but not pax."""
+    import tarfile  # most nodes never export a VM
+
     member = tarfile.TarInfo(name)
     member.size, member.mtime = size_bytes, time_s
     return member.tobuf(tarfile.USTAR_FORMAT if size_bytes < _USTAR_LIMIT_BYTES else tarfile.GNU_FORMAT)
 
 
 def _padding(size_bytes: int) -> bytes:
-    return bytes(-size_bytes % tarfile.BLOCKSIZE)
+    return bytes(-size_bytes % _BLOCK_BYTES)
 
 
 def _descriptor(vm: VmSpec, files: dict[str, ImageFacts]) -> bytes:

@@ -109,6 +109,7 @@ const LISTS_BY_TABLE = {
   safeguard: OFFERED_LISTS,
   plan_content: ["plans"],
   node_tag: ["nodes"],
+  migration_network: ["nodes"],
   node: ["nodes", "restored"],
   node_processor: ["nodes", "protections"],
   vm_processor: ["protections"],

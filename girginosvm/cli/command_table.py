@@ -4428,6 +4428,23 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
     },
     {
+        'name': 'node migration-network',
+        'method': 'POST',
+        'path': '/v1/nodes/{node}/migration-network',
+        'kind': 'command',
+        'summary': 'Choose the network over which VMs leave a node',
+        'doc': 'It applies from the next migration on. That still uses the cluster network if one of its nodes has no address on the replication network, or if the target does not answer there.',
+        'positionals': ['node'],
+        'examples': [
+            'girginosvm node set h2 --migration-network replication',
+        ],
+        'fields': [
+            {'name': 'node', 'help': 'Node.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'required': True},
+            {'name': 'network', 'help': "Network for migrations; default: that of the node's setting migration_network.", 'flag': 'migration-network', 'type': 'str', 'choices': ['cluster', 'default', 'replication'], 'required': True},
+        ],
+        'idempotent': True,
+    },
+    {
         'name': 'node network',
         'method': 'GET',
         'path': '/v1/network-devices',

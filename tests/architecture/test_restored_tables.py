@@ -52,6 +52,7 @@ event_owner operation_key identity_provider ignored_cpu_feature
 image image_detail join_token lease lease6 lease_history line_ancestor line_seen liveness_policy
 lost_row lost_settings machine_state mail mail_count mail_language mail_request mail_settings maintenance
 maintenance_node maintenance_told member member_gone member_successor member_trust member_vote migration module
+migration_network
 module_key network node node_domain node_overcommit node_place node_release node_tag offer operation package_check
 passkey passkey_challenge passkey_verified
 pin placement_check placement_match_any placement_node placement_rule plan plan_content pool pool_orphan

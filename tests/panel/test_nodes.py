@@ -124,6 +124,20 @@ def test_failure_domain_is_set_and_listed(open_page: Any) -> None:
     page.wait_for_selector(f"tr[data-id='{node_id('n3')}'] >> text=rack7/b")
 
 
+def test_network_for_migrations_is_set_shown_and_removed(open_page: Any) -> None:
+    page = open_page("#/nodes/n3")
+    shown = page.locator("dd", has_text="Replication network")
+    for before, network, count in (("default", "replication", 1), ("replication", "default", 0)):
+        dialog = choose_action(page, "Network for migrations…", "n3")
+        expect(dialog).to_contain_text("n3 has no replication address yet")
+        expect(dialog.get_by_role("combobox")).to_have_value(before)
+        dialog.get_by_role("combobox").select_option(network)
+        dialog.locator("summary").click()
+        assert dialog.locator("pre").first.inner_text() == f"girginosvm node set n3 --migration-network {network}"
+        dialog.get_by_role("button", name="Set network").click()
+        expect(shown).to_have_count(count)
+
+
 def test_unmanaged_vm_is_marked_and_shows_its_node(open_page: Any, daemon: Any) -> None:
     daemon.add_unmanaged_vms("n2", "mail-old")
     page = open_page("#/machines?show=foreign")

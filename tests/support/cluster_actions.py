@@ -24,6 +24,7 @@ CLUSTER_ACTIONS = {
     "cluster": """
         BeginMaintenance CordonNode DrainMember EndMaintenance FailOperation ForeseeLeaving ForeseeRemoval
         ListCpuModels ListNodes ListNumaNodes OrderLead ResetDefaultCpuModel SetDefaultCpuModel SetDomain SetNodeTags
+        SetMigrationNetwork
         ListSafeguards ShowDefaultCpuModel ShowMembership ShowNode ShowNodeProcessor UncordonNode UndrainMember
     """,
     "ha": """

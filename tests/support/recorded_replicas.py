@@ -43,6 +43,7 @@ from girginosvm.features.replication.protection.commands import ReportProtected,
 from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress
+from girginosvm.features.replication.replication_network.migration_network import SetMigrationNetwork
 from girginosvm.features.replication.reserve.commands import SetReserve
 from girginosvm.features.storage.pool.commands import ForgetDisk, ReportDisk
 from girginosvm.features.vm.disk_change.reports import CommitDiskChange, ReportDiskChange
@@ -255,6 +256,8 @@ def _change_network(log: LogRecorder, vm: str) -> None:
     """The copies move to a replication network and back. No copy is lost, so none is replaced."""
     for node, address in ((NODE, "10.20.0.1"), (OTHER, "10.20.0.2"), (NODE, "")):
         log.run(ReportReplicationAddress(node=node, address=address), node=node)
+    for network in ("replication", "cluster", "default") if log.engine.reader.level >= 5 else ():
+        log.run(SetMigrationNetwork(node=NODE, network=network))
     log.run(ReplaceLostCopy(vm=vm, node=NODE, secret="sealed:1:y"))
     assert not log.run(FulfilProtection(vm=vm, node=NODE, secret="sealed:1:y"))["accepted"]
     assert not log.run(GiveUpNewCopy(vm=vm, node=NODE, epoch=0, minutes=10))["accepted"]

@@ -1,5 +1,16 @@
 // English texts for the log of a node, its maintenance, and the protection of several VMs.
 export default {
+  "fact.migration-network": "Migrations",
+  "migration-network": "Network for migrations…",
+  "migration-network.title": "Network for migrations from {name}",
+  "migration-network.say": "VMs leave {name} over this network. If the target does not answer on the replication network, they use the cluster network.",
+  "migration-network.no-address": "{name} has no replication address yet, so its VMs can only use the cluster network.",
+  "migration-network.network": "Network",
+  "migration-network.default": "As in the node’s settings file",
+  "migration-network.cluster": "Cluster network",
+  "migration-network.replication": "Replication network",
+  "migration-network.do": "Set network",
+  "migration-network.said": "The network for migrations from {name} was changed.",
   "node-tags": "Tags…",
   "node-tags.title": "Tags of {name}",
   "node-tags.say": "A plan can name tags as its locations, which its customers then see. No VM is moved.",

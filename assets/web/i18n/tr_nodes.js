@@ -1,5 +1,16 @@
 // Turkish texts for the log of a node, its maintenance, and the protection of several VMs.
 export default {
+  "fact.migration-network": "Taşımalar",
+  "migration-network": "Taşıma ağı…",
+  "migration-network.title": "{name} için taşıma ağı",
+  "migration-network.say": "Sanal makineler {name} düğümünden bu ağ üzerinden taşınır. Hedef replikasyon ağında yanıt vermezse küme ağı kullanılır.",
+  "migration-network.no-address": "{name} düğümünün henüz replikasyon adresi yok, bu yüzden sanal makineleri yalnızca küme ağını kullanabilir.",
+  "migration-network.network": "Ağ",
+  "migration-network.default": "Düğümün ayar dosyasındaki gibi",
+  "migration-network.cluster": "Küme ağı",
+  "migration-network.replication": "Replikasyon ağı",
+  "migration-network.do": "Ağı belirle",
+  "migration-network.said": "{name} için taşıma ağı değiştirildi.",
   "node-tags": "Etiketler…",
   "node-tags.title": "{name} etiketleri",
   "node-tags.say": "Bir plan, etiketleri konum olarak kullanabilir; müşteriler bu konumları görür. Hiçbir sanal makine taşınmaz.",

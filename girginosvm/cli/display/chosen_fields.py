@@ -25,7 +25,8 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("disks", "nics", "placement", "operations"),
     ),
     "node show": (
-        *("name", "state", "seen_at", "hostname", "addresses", "replication_address", "domain", "vms", "vcpus"),
+        *("name", "state", "seen_at", "hostname", "addresses", "replication_address", "migration_network", "domain"),
+        *("vms", "vcpus"),
         *("cpus", "cpu_model", "cpu_level", "memory_mb", "memory_used_mb", "memory_reserve_mb", "memory_failover_mb"),
         *("memory_overcommit_mb", "overcommit_percent", "acceleration", "acceleration_reason", "firmwares", "os"),
         *("kernel", "libvirt", "qemu", "release", "id", "tags", "cordons"),

@@ -251,6 +251,10 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "node upgrade resume": "The run is {state}. To follow it: girginosvm node run status",
     "node tags": {"tags": "{node} has the tags {tags}.", "": "{node} has no tags."},
     "node domain": {"domain": "{node} is in the failure domain {domain}.", "": "{node} is in no failure domain."},
+    "node migration-network": {
+        "migration_network": "VMs leave {node} over the {migration_network} network.",
+        "": "VMs leave {node} over the network of its setting migration_network, by default the cluster network.",
+    },
     "node install": {
         "node": "The host {address} is installed, and has joined as {node}.",
         "": "The installation of {address} is {state}: girginosvm cluster installation show {id}",

@@ -74,6 +74,7 @@ SHOWN: Final[dict[str, str]] = {
     "node evacuation": "node maintenance status",
     "node host-key": "node install --show-host-key",
     "node log": "node show --log",
+    "node migration-network": "node set --migration-network=migration-network",
     "node network": "node interface list",
     "node numa": "node list --numa",
     "node overcommit": "node set --overcommit=percent",

@@ -62,6 +62,7 @@ LEFT_OUT = {
         "ReserveAddress",
         "ReleaseAddress",
     },
+    "it only chooses the link of later migrations; see test_migration_network.py": {"SetMigrationNetwork"},
     "they only begin scans, restore tests and restores, as the walk does itself; see test_second_site.py": {
         *("second_site", "RestoreVms", "ContinueRestores"),
     },

@@ -179,6 +179,7 @@ LISTS = {
             "firmwares": ["bios"],
             "addresses": ["192.0.2.1"],
             "replication_address": "",
+            "migration_network": "",
             "release": "",
             "level": 0,
             "heard": True,

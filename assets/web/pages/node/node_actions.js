@@ -175,33 +175,42 @@ export const undrain = (node) =>
     notes: [returnLaterText(node, "drain")],
   });
 
-/** Set whether the node is preferred as leader. */
-function setLeaderPreference(node) {
-  const currentOrder = memberOf(node.id)?.order ?? "any";
-  const field = h(
+/** A field `name` with one of `values`, whose texts and label have the prefix `key`. */
+const choiceField = (key, name, values, current) =>
+  h(
     "label",
     { class: "field" },
-    h("span", {}, t("lead.order")),
+    h("span", {}, t(`${key}.${name}`)),
     h(
       "span",
       { class: "select" },
       h(
         "select",
-        { class: "input", name: "order" },
-        ["first", "any", "last"].map((order) =>
-          h("option", { value: order, selected: order === currentOrder }, t(`lead.${order}`)),
-        ),
+        { class: "input", name },
+        values.map((value) => h("option", { value, selected: value === current }, t(`${key}.${value}`))),
       ),
       icon("down"),
     ),
   );
+
+/** Set whether the node is preferred as leader. */
+const setLeaderPreference = (node) =>
   confirmAction(node, "lead", {
     path: "/v1/membership/lead",
     line: (form) => `node set --node ${node.name} --leader ${form.get("order")}`,
     body: (form) => ({ node: node.name, order: form.get("order") }),
-    fields: [field],
+    fields: [choiceField("lead", "order", ["first", "any", "last"], memberOf(node.id)?.order ?? "any")],
   });
-}
+
+/** Choose the network over which VMs leave the node. */
+const setMigrationNetwork = (node) =>
+  confirmAction(node, "migration-network", {
+    path: nodePath(node, "migration-network"),
+    line: (form) => `node set ${node.name} --migration-network ${form.get("network")}`,
+    body: (form) => ({ network: form.get("network") }),
+    notes: [!node.replication_address && t("migration-network.no-address", { name: node.name })],
+    fields: [choiceField("migration-network", "network", ["default", "cluster", "replication"], node.migration_network)],
+  });
 
 /** Set what fails together with the node. */
 function setFailureDomain(node) {
@@ -276,6 +285,7 @@ export function leaveCluster(member) {
 export function nodeActions(node) {
   const member = memberOf(node.id);
   const center = centerOf(node.id);
+  const latest = () => rowsOf("nodes").get(node.id) ?? node; // a menu outlasts changes that it does not show
   const common = (text, iconName, action) => ({ text: t(text), icon: iconName, action: () => action(node), isCommon: true });
   return [
     vmsOn(node).some(canRecover) && common("node-recover", "backups", recoverNode),
@@ -286,9 +296,11 @@ export function nodeActions(node) {
     isAllowed("membership.lead") &&
       member &&
       !isSingleNode() && { text: t("lead"), icon: "cluster", action: () => setLeaderPreference(node) },
-    isAllowed("node.locate") && { text: t("locate"), icon: "nodes", action: () => setFailureDomain(node) },
-    isAllowed("node.locate") && { text: t("node-tags"), icon: "nodes", action: () => setTags(node) },
-    isAllowed("overcommit.set") && { text: t("overcommit"), icon: "settings", action: () => overcommitMemory(node) },
+    isAllowed("node.locate") && { text: t("locate"), icon: "nodes", action: () => setFailureDomain(latest()) },
+    isAllowed("node.locate") && { text: t("node-tags"), icon: "nodes", action: () => setTags(latest()) },
+    isAllowed("node.locate") &&
+      !isSingleNode() && { text: t("migration-network"), icon: "network", action: () => setMigrationNetwork(latest()) },
+    isAllowed("overcommit.set") && { text: t("overcommit"), icon: "settings", action: () => overcommitMemory(latest()) },
     // In the search, "reboot" without the whole name of a node means a VM.
     ...hostActions(node.name).map(
       ([key, permission, action]) =>

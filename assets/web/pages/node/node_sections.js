@@ -140,6 +140,7 @@ export function factsSection(node) {
       fact(t("fact.overcommit"), overcommitText(node)),
       fact(t("col.address"), (node.addresses ?? []).join(", ")),
       node.replication_address && fact(t("fact.replication-address"), node.replication_address),
+      node.migration_network && fact(t("fact.migration-network"), t(`migration-network.${node.migration_network}`)),
       fact(t("fact.hostname"), node.hostname),
       fact(t("fact.cpu"), node.cpu_model, t("node.cpus", { n: number(node.cpus) })),
       fact(

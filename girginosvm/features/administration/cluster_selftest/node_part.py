@@ -26,6 +26,7 @@ from girginosvm.features.backup.destination.records import StoredDestination, al
 from girginosvm.features.backup.destination.service import load_destination
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network.records import Network
+from girginosvm.features.replication.replication_network.migration_network import migration_network_of
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.hypervisor.trial.interface import APPARMOR
@@ -57,8 +58,8 @@ class NodePart:
             return
         self._others = await context.read(lambda reader: plan.following_nodes(reader, self._setup, context.node))
         for peer in self._others[:1]:
-            setting = context.settings.migration_network
-            links = partial(plan.links, node=context.node, peer=peer.id, migration_network=setting)
+            chosen = await context.read(partial(migration_network_of, context=context))
+            links = partial(plan.links, node=context.node, peer=peer.id, migration_network=chosen)
             for link in await context.read(links):
                 if await runner.step("ports", link.name, partial(check_ports, context, link), peer.name) == "failed":
                     self._unreachable = peer.id

@@ -30,6 +30,7 @@ SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_
   {overcommit_sql("node")} AS overcommit_bytes,
   ifnull((SELECT percent FROM node_overcommit WHERE node = node.id), 100) AS overcommit_percent,
   ifnull((SELECT address FROM replication_address WHERE node = node.id), '') AS replication_address,
+  ifnull((SELECT kind FROM migration_network WHERE node = node.id), '') AS migration_network,
   (SELECT json_group_array(tag) FROM node_tag WHERE node = node.id) AS tags,
   ifnull(node_domain.domain, '') AS domain, ifnull(said.release, '') AS release, ifnull(said.level, 0) AS level, CASE
     WHEN {UNRESPONSIVE_SQL} OR node.id IN (SELECT value FROM json_each(?)) THEN 'silent'

@@ -24,7 +24,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     ``level``: the highest feature level that its ``release`` supports; 0 before its first report.
     ``cpu_level``: x86-64-v1 to x86-64-v4, for guests with the host's processor. ``memory_reserve_mb`` is kept for the
     host, and ``memory_failover_mb`` for the VMs that it would take over. VMs can get ``memory_overcommit_mb`` more
-    than the node has, which follows from ``overcommit_percent``."""
+    than the node has, which follows from ``overcommit_percent``. ``migration_network`` is empty if the node's setting
+    applies."""
 
     id: str
     name: str
@@ -55,6 +56,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     firmwares: list[str]
     addresses: list[str]
     replication_address: str = ""
+    migration_network: str = ""
     release: str
     level: int
     heard: bool

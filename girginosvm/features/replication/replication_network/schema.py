@@ -1,7 +1,8 @@
 """Tables of the replication network.
 
 ``replication_address`` has the address of each node that has one. ``replica_address`` has the one that each copy uses,
-or an empty text. It follows the node's when the VM can bear a new connection.
+or an empty text. It follows the node's when the VM can bear a new connection. ``migration_network`` has the network
+for migrations from each node for which one was chosen.
 """
 
 from typing import Final
@@ -24,5 +25,10 @@ CREATE TRIGGER replica_address_deleted AFTER DELETE ON replica BEGIN
 END;
 """,
         level=3,
+    ),
+    SchemaChange(
+        2,
+        "CREATE TABLE migration_network (node TEXT PRIMARY KEY, kind TEXT NOT NULL) STRICT, WITHOUT ROWID;\n",
+        level=5,
     ),
 )

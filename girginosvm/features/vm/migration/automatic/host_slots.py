@@ -10,6 +10,7 @@ from girginosvm.core.host.network_types import NetworkDevice
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.cluster.membership.service import api_address_of
 from girginosvm.features.replication.replication_network.commands import address_of
+from girginosvm.features.replication.replication_network.migration_network import migration_network_of
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.migration.automatic.plan import MIN_SLOTS
 from girginosvm.state.reader import Reader
@@ -25,7 +26,7 @@ async def count_slots(context: NodeContext) -> int:
     """Return the number of migrations that this node runs at a time. Raises a Problem if that cannot be read now."""
 
     def load(reader: Reader) -> tuple[str, str]:
-        chosen = address_of(reader, context.node) if context.settings.migration_network == "replication" else ""
+        chosen = address_of(reader, context.node) if migration_network_of(reader, context) == "replication" else ""
         return chosen, parse_host_port(api_address_of(reader, context.node))[0]  # each migration may fall back to this
 
     addresses, devices = await context.read(load), await context.host.routing.devices()

@@ -7,6 +7,7 @@ import filecmp
 import struct
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -269,6 +270,25 @@ async def test_copy_continues_while_libvirt_restarts(qemu: QemuDriver, host: Any
     await copying
     assert await state_of(qemu, spec) == (PowerState.PAUSED, [new.path])
     assert numbers_on(new) == numbers_on(spec.disks[0])
+
+
+@pytest.mark.host
+@pytest.mark.parametrize("is_running", [True, False], ids=["running", "off"])
+async def test_limit_is_for_the_data_of_all_disks_together(qemu: QemuDriver, is_running: bool) -> None:
+    """With their empty parts, the disks would need seven minutes."""
+    old = tuple(msgspec.structs.replace(create_disk(qemu, f"{name}.raw", 4096), target=name) for name in ("vda", "vdb"))
+    disks = {disk.path: create_disk(qemu, f"copy-{disk.target}.raw", 4096) for disk in old}
+    for path, new in disks.items():
+        subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 7 1G 60M", path], check=True)  # noqa: ASYNC221
+        subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 9 2G 1M", new.path], check=True)  # noqa: ASYNC221
+    spec = qemu.spec(disks=old)
+    await (start_vm(qemu, spec) if is_running else qemu.domains.define(spec))
+    began_s = time.monotonic()
+    async with asyncio.timeout(120):
+        await qemu.migrations.copy_disks(DiskCopySpec(vm=spec.id, generation=1, disks=disks, bandwidth_mib_s=20))
+    assert time.monotonic() - began_s > 4.4  # QEMU does not wait after the last 16 MiB of a disk
+    for path, new in disks.items():
+        subprocess.run(["qemu-img", "compare", "-U", path, new.path], check=True)  # noqa: ASYNC221
 
 
 @pytest.mark.host

@@ -44,7 +44,7 @@ from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 from girginosvm.hypervisor.shared_disks.source_xml import source_path
 from girginosvm.hypervisor.storage.directory_pool import disk_size
-from girginosvm.hypervisor.storage.qemu_img import convert, describe
+from girginosvm.hypervisor.storage.qemu_img import convert, describe, write_zeros
 
 AnswerT = TypeVar("AnswerT")
 # The volume exists, also when it is empty. Without TRANSIENT_JOB libvirt refuses persistent domains.
@@ -52,6 +52,8 @@ AnswerT = TypeVar("AnswerT")
 _FLAGS: Final = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
 # A guest that keeps writing is paused for the rest of a disk when at most this much is left.
 _MAX_REST_BYTES: Final = 32 * MIB
+_BUSY_SHARE: Final = 32  # of the bandwidth, beside 1 for a copy that has nothing left to do
+_IN_BYTES: Final = libvirt.VIR_DOMAIN_BLOCK_JOB_SPEED_BANDWIDTH_BYTES
 _PROGRESS_AGE_S: Final = 0.15  # QEMU looks for new writes every 0.1 s
 _CHECK_INTERVAL_S: Final = 0.5
 # How long a guest may be paused until both disks are equal. Only its last writes are left to copy.
@@ -181,9 +183,12 @@ class DiskCopier:
     async def _convert(self, spec: _Request, disks: tuple[DiskSpec, ...]) -> None:
         try:
             for number, disk in enumerate(disks):
+                if spec.bandwidth_mib_s:  # the limit of qemu-img would count the zeros that it writes
+                    await write_zeros(spec.disks[disk.path], (await describe(disk.path, disk.format))["virtual-size"])
                 await convert(
                     disk,
                     spec.disks[disk.path],
+                    is_zero=bool(spec.bandwidth_mib_s),
                     bandwidth_mib_s=spec.bandwidth_mib_s,
                     on_progress=partial(self._report_percent, spec.vm, number, len(disks)),
                 )
@@ -258,22 +263,33 @@ def _continue_copies(connection: Any, spec: _Request, begun: set[str]) -> _State
     if not domain.isActive():
         return _State.OFF
     disks, copies = _old_disks(domain, spec), _copies(domain)
+    speeds = _speeds(domain, disks, spec.bandwidth_mib_s)
     for disk in disks:
         new, copy = spec.disks[disk.path], copies.get(disk.target)
         if copy is not None and copy.path == new.path:
+            if spec.bandwidth_mib_s:
+                with contextlib.suppress(libvirt.libvirtError):  # a copy that has just failed is reported next time
+                    domain.blockJobSetSpeed(disk.target, speeds[disk.target], _IN_BYTES)
             continue
         if disk.target in begun:
             raise HostError("disk-copy-failed", _describe_failure(domain, disk, new))
         if copy is not None:  # to another volume, for an earlier request
             domain.blockJobAbort(disk.target)
         target = disk_xml(new, used_bytes=_used_bytes(domain, disk, new, spec))
-        bandwidth = {libvirt.VIR_DOMAIN_BLOCK_COPY_BANDWIDTH: spec.bandwidth_mib_s * MIB}
+        bandwidth = {libvirt.VIR_DOMAIN_BLOCK_COPY_BANDWIDTH: speeds[disk.target]}
         domain.blockCopy(disk.target, target, bandwidth if spec.bandwidth_mib_s else None, _FLAGS)
         begun.add(disk.target)
     if not disks:
         return _State.SWITCHED
     is_equal = all(disk.target in copies and _has_caught_up(domain, disk, copies[disk.target]) for disk in disks)
     return _State.EQUAL if is_equal else _State.COPYING
+
+
+def _speeds(domain: Any, disks: tuple[DiskSpec, ...], mib_s: int) -> dict[str, int]:
+    """Divide a limit among the copies of these disks, in bytes per second, by target name."""
+    jobs = {disk.target: domain.blockJobInfo(disk.target) if mib_s else {} for disk in disks}
+    shares = {target: 1 if job and job["end"] <= job["cur"] else _BUSY_SHARE for target, job in jobs.items()}
+    return {target: mib_s * MIB * share // sum(shares.values()) for target, share in shares.items()}
 
 
 def _has_caught_up(domain: Any, disk: DiskSpec, copy: _Copy) -> bool:

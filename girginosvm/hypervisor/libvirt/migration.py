@@ -41,7 +41,7 @@ from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration import switchover
 from girginosvm.hypervisor.migration.stopped_disks import receive_disks, send_disks
-from girginosvm.hypervisor.qemu_monitor import job_socket
+from girginosvm.hypervisor.qemu_monitor import job_socket, monitor
 from girginosvm.hypervisor.shared_disks.gate import WriteGate, shared
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
 
@@ -64,6 +64,7 @@ _PARALLEL_QEMU: Final = 10
 _PARALLEL_MEMORY_KIB: Final = 1024 * 1024  # less is copied before further connections pay off
 # Copying many terabytes over a slow network takes days. A user can cancel it.
 _MAX_DURATION_S: Final = 30 * 86_400
+_COPIES_INTERVAL_S: Final = 0.5
 
 
 class LibvirtMigrations:
@@ -107,7 +108,9 @@ class LibvirtMigrations:
         has_left = asyncio.create_task(switchover.wait_for_confirmed_exit(name, spec.vm))
         send = partial(_send, spec=spec, carriers=self._carriers)
         call = asyncio.create_task(self._connection.call_separately(action, send, timeout_s=_MAX_DURATION_S))
-        tasks = (has_left, call, asyncio.create_task(switchover.allow_longer_downtime(self._connection, spec.vm)))
+        tasks = [has_left, call, asyncio.create_task(switchover.allow_longer_downtime(self._connection, spec.vm))]
+        if spec.bandwidth_mib_s and spec.disks:
+            tasks.append(asyncio.create_task(self._leave_limit_to_channel(spec)))
         try:
             await asyncio.wait((has_left, call), return_when=asyncio.FIRST_COMPLETED)
             if not (has_left.done() and has_left.result()):
@@ -116,6 +119,17 @@ class LibvirtMigrations:
             for task in tasks:
                 task.cancel()  # libvirt continues the call
             await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _leave_limit_to_channel(self, spec: MigrationSpec) -> None:
+        """End QEMU's limit for each disk when all copies have begun. It counts empty parts, which are not sent.
+
+        The channel limits their sum. Data that waits there while a copy begins would make the guest wait, too.
+        """
+        while True:
+            await asyncio.sleep(_COPIES_INTERVAL_S)
+            with contextlib.suppress(HostError):  # the migration meets the same error, and reports it
+                if await self._connection.call(f"watching the migration of {spec.vm}", partial(_end_limits, spec=spec)):
+                    return
 
     async def send_stopped(
         self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
@@ -229,6 +243,17 @@ def _send(connection: Any, spec: MigrationSpec, carriers: Carriers | None) -> No
     domain.migrateSetMaxDowntime(switchover.FIRST_DOWNTIME_MS)
     with carriers.migrating(domain, spec) if carriers else contextlib.nullcontext():
         domain.migrateToURI3(uri, parameters, flags)
+
+
+def _end_limits(connection: Any, spec: MigrationSpec) -> bool:
+    """Return False if a copy has not begun. libvirt's own call for this would wait for the end of the migration."""
+    domain = _require_guest(connection, spec.vm)
+    jobs = [job["device"] for job in monitor(domain, "query-block-jobs") if job["type"] == "mirror"]
+    if len(jobs) < len(spec.disks):
+        return False
+    for job in jobs:
+        monitor(domain, "block-job-set-speed", device=job, speed=0)
+    return True
 
 
 def memory_connections(memory_kib: int, processors: int, target_qemu: str) -> int:

@@ -15,6 +15,7 @@ import contextlib
 import errno
 import os
 import select
+import signal
 import socket
 import ssl
 import stat
@@ -33,6 +34,7 @@ from girginosvm.core.system.child_process import exit_with_parent
 from girginosvm.core.system.tls_without_expiry import ignore_expiry
 from girginosvm.hypervisor import selinux
 from girginosvm.hypervisor.migration.deduplication import deduplicated
+from girginosvm.hypervisor.migration.rate_limit import RateLimit
 from girginosvm.hypervisor.migration.socket_buffers import enlarge_send_buffer
 from girginosvm.hypervisor.migration.tls_connection import TlsConnection
 
@@ -41,6 +43,7 @@ LIBVIRT_SOCKET: Final = "libvirt"  # the name of the connection that controls th
 LOG_SOCKET: Final = "log"  # the connection between both agents that carries the serial console log
 SNAPSHOTS_SOCKET: Final = "snapshots"  # likewise
 DETACHED_SOCKET: Final = "detached"  # likewise, for the disks that a running guest does not have
+END_LIMIT_SIGNAL: Final = signal.SIGUSR1  # for the source
 _DISKS_SOCKET: Final = "disks"
 _DEDUPLICATED: Final = "deduplicated-disks"  # names a connection to that socket which has the frames of deduplication
 _HANDSHAKE_TIMEOUT_S: Final = 10.0
@@ -56,7 +59,8 @@ _Listeners = dict[socket.socket, Callable[[socket.socket], None]]  # each with t
 class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
     """``sockets`` has the Unix socket of each connection, by name. The target has no ``port`` and ``host`` is the
     address on which it listens; the source connects to both. ``replication_host`` is the target's address on the
-    replication network. ``snapshot_disks`` are the disks of a VM whose snapshots are sent before QEMU connects."""
+    replication network. ``snapshot_disks`` are the disks of a VM whose snapshots are sent before QEMU connects.
+    ``disks_mib_s`` limits the sum of the disks that QEMU sends; 0 is no limit."""
 
     parent: int
     ca: str
@@ -68,6 +72,7 @@ class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
     replication_host: str = ""
     port: int = 0
     snapshot_disks: tuple[str, ...] = ()
+    disks_mib_s: int = 0
 
 
 def main() -> int:
@@ -120,13 +125,15 @@ def _listen_on(host: str, port: int) -> socket.socket:
 
 def _listen_for_libvirt(settings: ChannelSettings, context: ssl.SSLContext, host: str) -> _Listeners:
     """Listen on all Unix sockets."""
+    limit = RateLimit(settings.disks_mib_s) if settings.disks_mib_s else None
+    signal.signal(END_LIMIT_SIGNAL, lambda *_: limit.end() if limit else None)
 
     def accept(name: str, local: socket.socket) -> None:
         with socket.create_connection((host, settings.port), timeout=_HANDSHAKE_TIMEOUT_S) as connection:
             peer = _authenticate(connection, context, settings)
             kind = _DEDUPLICATED if name == _DISKS_SOCKET and settings.snapshot_disks else name
             peer.send(f"{kind}\n".encode())
-            _carry(kind, local, peer, settings)
+            _carry(kind, local, peer, settings, limit if name == _DISKS_SOCKET else None)
 
     return {_listen_at(name, path): partial(accept, name) for name, path in settings.sockets.items()}
 
@@ -163,16 +170,18 @@ def _authenticate(connection: socket.socket, context: ssl.SSLContext, settings: 
     return peer
 
 
-def _carry(name: str, local: socket.socket, peer: TlsConnection, settings: ChannelSettings) -> None:
+def _carry(
+    name: str, local: socket.socket, peer: TlsConnection, settings: ChannelSettings, limit: RateLimit | None = None
+) -> None:
     if name in (SNAPSHOTS_SOCKET, DETACHED_SOCKET):
         enlarge_send_buffer(local)
     else:
         enlarge_send_buffer(local, _LIVE_BUFFER_BYTES)
     if name == _DEDUPLICATED:
         with deduplicated(local, settings.snapshot_disks, is_target=not settings.port) as frames:
-            peer.relay(frames)
+            peer.relay(frames, limit)
     else:
-        peer.relay(local)
+        peer.relay(local, limit)
 
 
 def _create_context(settings: ChannelSettings, *, server: bool) -> ssl.SSLContext:

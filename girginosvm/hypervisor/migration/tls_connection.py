@@ -10,7 +10,10 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
+
+from girginosvm.hypervisor.migration.rate_limit import RateLimit
 
 _CHUNK_BYTES: Final = 256 * 1024
 _RECORD_BYTES: Final = 16 * 1024
@@ -48,8 +51,8 @@ class TlsConnection:
             encrypted = self._outgoing.read()
         self._socket.sendall(encrypted)
 
-    def relay(self, local: socket.socket) -> None:
-        """Copy both ways until one side closes or fails, and announce that to the other one.
+    def relay(self, local: socket.socket, limit: RateLimit | None = None) -> None:
+        """Copy both ways until one side closes or fails, and announce that to the other one. ``limit`` is for sending.
 
         The other side gets some time to close, too: closing a socket with unread data could discard sent data.
         """
@@ -65,7 +68,7 @@ class TlsConnection:
             finally:
                 ended.release()
 
-        for direction in ((self._copy_from, self._socket), (self._copy_to, local)):
+        for direction in ((partial(self._copy_from, limit=limit), self._socket), (self._copy_to, local)):
             threading.Thread(target=run, args=direction, daemon=True).start()
         ended.acquire()
         ended.acquire(timeout=_CLOSE_TIMEOUT_S)
@@ -82,9 +85,11 @@ class TlsConnection:
             if not self._incoming.write(self._socket.recv(_RECORD_BYTES)):
                 raise ConnectionError("the peer has closed the connection")
 
-    def _copy_from(self, local: socket.socket) -> None:
+    def _copy_from(self, local: socket.socket, limit: RateLimit | None) -> None:
         buffer = memoryview(bytearray(_CHUNK_BYTES))
         while count := local.recv_into(buffer):
+            if limit:
+                limit.wait(count)
             self.send(buffer[:count])
 
     def _copy_to(self, local: socket.socket) -> None:

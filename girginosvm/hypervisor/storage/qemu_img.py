@@ -191,6 +191,13 @@ async def convert(
     await change_disk(*conversion.arguments(), on_progress=on_progress)
 
 
+async def write_zeros(disk: DiskSpec, size_bytes: int) -> None:
+    """Let the beginning of a disk read as zeros. A thin one needs no space for that. Raises HostError."""
+    zeros = ImageOptions(f"driver=null-co,size={size_bytes},read-zeroes=on")
+    conversion = Conversion(source=zeros, target=_as_image(disk), into="existing", cache="writeback", output="progress")
+    await change_disk(*conversion.arguments(), on_progress=lambda _: None)
+
+
 def _as_image(disk: DiskSpec | Image) -> Image:
     return disk if isinstance(disk, Image) else disk_image(disk.path, disk.format)
 

@@ -341,5 +341,8 @@ class _Channel(msgspec.Struct):
             self.targets.append(settings.sockets)
         return settings.port or len(self.targets)
 
+    def end_limit(self):
+        require_alive()
+
     async def stop(self):
         self.is_running = False

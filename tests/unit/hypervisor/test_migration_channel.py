@@ -8,12 +8,15 @@ import random
 import socket
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 import pytest
 
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.migration import channel
+from girginosvm.hypervisor.migration.rate_limit import HEAD_START_BYTES
 from tests.support import old_release
 from tests.support.certificates import Authority
 from tests.support.node_processes import REPO
@@ -31,7 +34,7 @@ class Ends(contextlib.ExitStack):
         self._qemu = self.enter_context(socket.create_server(str(folder / "target"), family=socket.AF_UNIX))
         self._qemu.settimeout(TIMEOUT_S)
 
-    def start(self, member, *, release=REPO, **options):
+    def start(self, member, *, release=REPO, name="memory", **options):
         """Start the process of a member, and return the target's port."""
         files = self._authority.credentials(member)
         settings = channel.ChannelSettings(
@@ -40,7 +43,7 @@ class Ends(contextlib.ExitStack):
             certificate=str(files.ca.with_name(f"{member}.pem")),
             cluster="",
             peer="target" if member == "source" else "source",
-            sockets={"memory": str(self._folder / ("source" if member == "source" else "target"))},
+            sockets={name: str(self._folder / ("source" if member == "source" else "target"))},
             **{"host": CLUSTER_ADDRESS, **options},
         )
         argv = [*old_release.prefix_for(release), sys.executable, "-m", "girginosvm", "__migration-channel"]
@@ -112,6 +115,31 @@ def test_each_connection_has_a_process_which_ends_with_the_first_one(ends, membe
     assert len(subprocess.check_output(argv).splitlines()) == 3
     process.kill()
     assert [read(connection) for pair in pairs for connection in pair] == [b""] * 6
+
+
+def send_on_each(pool, pairs, size):
+    """Return the numbers of bytes that arrive, as an iterator that waits for them."""
+    pool.map(socket.socket.sendall, [sender for sender, _ in pairs], [bytes(size)] * len(pairs))
+    return pool.map(lambda pair: len(read(pair[1], size)), pairs)
+
+
+def test_limit_is_for_the_sum_of_all_disks(ends):
+    ends.start("source", name="disks", port=ends.start("target", name="disks"), disks_mib_s=60)
+    pairs, began_s = [ends.connect() for _ in range(3)], time.monotonic()
+    with ThreadPoolExecutor(6) as pool:
+        assert list(send_on_each(pool, pairs, 22 * MIB)) == [22 * MIB] * 3
+    assert time.monotonic() - began_s > 1
+
+
+def test_data_that_waits_for_the_limit_is_sent_when_that_ends(ends):
+    """Fails with a timeout otherwise: the data would need a minute."""
+    ends.start("source", name="disks", port=ends.start("target", name="disks"), disks_mib_s=1)
+    pairs = [ends.connect() for _ in range(3)]
+    with ThreadPoolExecutor(6) as pool:
+        assert list(send_on_each(pool, pairs, HEAD_START_BYTES)) == [HEAD_START_BYTES] * 3
+        arriving = send_on_each(pool, pairs, MIB)
+        ends.processes["source"].send_signal(channel.END_LIMIT_SIGNAL)
+        assert list(arriving) == [MIB] * 3
 
 
 def test_source_sends_nothing_to_another_member(ends):

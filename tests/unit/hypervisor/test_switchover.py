@@ -38,7 +38,7 @@ class Source:
         raise HostError("libvirt-refused", "the migration has failed")
 
     async def begin(self):
-        sending = asyncio.create_task(LibvirtMigrations(self).send(SimpleNamespace(vm=VM)))
+        sending = asyncio.create_task(LibvirtMigrations(self).send(SimpleNamespace(vm=VM, bandwidth_mib_s=0)))
         await self.is_migrating.wait()
         return sending
 

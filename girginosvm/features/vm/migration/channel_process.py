@@ -17,10 +17,11 @@ from girginosvm.core.system.child_process import own_command
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.replication_network.commands import address_of
+from girginosvm.features.replication.replication_network.migration_network import migration_network_of
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.migration.records import Migration
-from girginosvm.hypervisor.migration.channel import ChannelSettings
+from girginosvm.hypervisor.migration.channel import END_LIMIT_SIGNAL, ChannelSettings
 from girginosvm.state.reader import Reader
 
 _START_TIMEOUT_S: Final = 30
@@ -59,6 +60,11 @@ class ChannelProcess:
                 return int(port)
             raise _failure((await process.stderr.read()).decode(errors="replace").strip().rpartition("\n")[2])
 
+    def end_limit(self) -> None:
+        """Let the source's process send without a limit of the rate."""
+        with contextlib.suppress(ProcessLookupError):
+            self._process.send_signal(END_LIMIT_SIGNAL)
+
     async def stop(self) -> None:
         """Kill the process, which closes all its connections."""
         with contextlib.suppress(ProcessLookupError):
@@ -77,6 +83,7 @@ class Channels:
         self._served: set[tuple[str, int]] = set()  # VM and generation of the migrations that have got a process
         self._spare: ChannelProcess | None = None
         self._is_spare_taken = asyncio.Event()
+        self._limited: dict[str, ChannelProcess] = {}  # by VM
 
     def note_migrations(self, rows: Collection[Migration], queue: WorkQueue) -> None:
         """Keep a spare process as long as one of these migrations may need it."""
@@ -112,7 +119,9 @@ class Channels:
         Raises HostError.
         """
         context, is_source = self._context, row.source == self._context.node
-        may_use_replication = not is_source or context.settings.migration_network == "replication"
+        may_use_replication = (
+            not is_source or await context.read(partial(migration_network_of, context=context)) == "replication"
+        )
         settings = ChannelSettings(
             parent=os.getpid(),
             ca=str(context.settings.path("pki", "ca.crt")),
@@ -124,6 +133,7 @@ class Channels:
             replication_host=await context.read(partial(_replication_host, row=row)) if may_use_replication else "",
             port=row.port if is_source else 0,
             snapshot_disks=snapshot_disks,
+            disks_mib_s=row.bandwidth_mib_s if is_source else 0,
         )
         self._served.add((row.vm, row.generation))
         async with contextlib.AsyncExitStack() as stack:
@@ -139,7 +149,15 @@ class Channels:
                 else:
                     reason = "the target does not answer on the replication network, or a node has no address there"
                     context.log.warning("migration.network", vm=row.vm, network="cluster", detail=reason)
+            if settings.disks_mib_s:
+                self._limited[row.vm] = process
+                stack.callback(self._limited.pop, row.vm, None)
             yield port
+
+    def end_limit(self, vm: str) -> None:
+        """End the limit of a migration that is cancelled. QEMU first waits for the data that is on its way."""
+        if process := self._limited.pop(vm, None):
+            process.end_limit()
 
 
 def _replication_host(reader: Reader, row: Migration) -> str:

@@ -443,6 +443,7 @@ class MigrationSource:
         while True:  # it is repeated, because the copy may not have begun yet
             await asyncio.sleep(CHECK_INTERVAL_S)
             if await self._reason_to_end(row):
+                self._channels.end_limit(row.vm)
                 try:
                     await settled_domain(self._context, row.vm)
                     await host.migrations.cancel(row.vm)

@@ -25,10 +25,10 @@ class Process:
 
 
 def migration(vm, target="h2"):
-    return SimpleNamespace(vm=vm, generation=1, source="h1", target=target, port=49152)
+    return SimpleNamespace(vm=vm, generation=1, source="h1", target=target, port=49152, bandwidth_mib_s=0)
 
 
-def run(monkeypatch, scenario):
+def run(monkeypatch, engine, scenario):
     """Run a scenario on the source. It gets functions that run a round and open a channel, and the processes."""
     processes = []
 
@@ -36,10 +36,12 @@ def run(monkeypatch, scenario):
         processes.append(Process())
         return processes[-1]
 
+    async def read(fetch):
+        return fetch(engine.reader)
+
     async def main():
-        channels = Channels(
-            SimpleNamespace(node="h1", cluster="c", settings=SimpleNamespace(path=Path, migration_network="cluster"))
-        )
+        settings = SimpleNamespace(path=Path, migration_network="cluster")
+        channels = Channels(SimpleNamespace(node="h1", cluster="c", settings=settings, read=read))
         async with asyncio.timeout(10), asyncio.TaskGroup() as group:
             queue = WorkQueue(group, lambda: None, Logger(level="error"))
 
@@ -57,7 +59,7 @@ def run(monkeypatch, scenario):
     return processes
 
 
-def test_each_migration_gets_a_process_that_was_started_before(monkeypatch):
+def test_each_migration_gets_a_process_that_was_started_before(monkeypatch, engine):
     async def scenario(note, open_channel, processes):
         rows = [migration("web"), migration("db")]
         for number, row in enumerate(rows):
@@ -67,23 +69,23 @@ def test_each_migration_gets_a_process_that_was_started_before(monkeypatch):
                 assert processes[number].settings.peer == "h2"
         await note(*rows)
 
-    assert len(run(monkeypatch, scenario)) == 2
+    assert len(run(monkeypatch, engine, scenario)) == 2
 
 
-def test_unused_process_ends_with_the_migration_and_a_move_of_disks_gets_none(monkeypatch):
+def test_unused_process_ends_with_the_migration_and_a_move_of_disks_gets_none(monkeypatch, engine):
     async def scenario(note, open_channel, processes):
         await note(migration("db", target="h1"))
         assert not processes
         await note(migration("web"))
 
-    assert len(run(monkeypatch, scenario)) == 1
+    assert len(run(monkeypatch, engine, scenario)) == 1
 
 
-def test_process_that_has_ended_meanwhile_is_replaced(monkeypatch):
+def test_process_that_has_ended_meanwhile_is_replaced(monkeypatch, engine):
     async def scenario(note, open_channel, processes):
         await note(migration("web"))
         processes[0].is_running = False
         async with open_channel(migration("web")) as port:
             assert port == 49152
 
-    assert len(run(monkeypatch, scenario)) == 2
+    assert len(run(monkeypatch, engine, scenario)) == 2

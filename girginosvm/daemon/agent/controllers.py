@@ -113,9 +113,14 @@ class Controller:
         self._pending.add_everything()
         self._triggered.set()
 
-    def hurry(self) -> None:
-        """Start such a pass as soon as the present one has ended, without the pause. So does the next end of work."""
-        self.trigger()
+    def hurry(self, vm: str = "") -> None:
+        """Start such a pass as soon as the present one has ended, without the pause. So does the next end of work.
+
+        With a VM, the pass may leave the others out."""
+        if vm:
+            self.notify_domain(vm)
+        else:
+            self.trigger()
         self._hurried.set()
         self._is_work_urgent = True
 
@@ -255,11 +260,11 @@ class ControllerManager:
             if controller.reconciler.name == feature:
                 controller.trigger()
 
-    def hurry(self, feature: str) -> None:
+    def hurry(self, feature: str, vm: str = "") -> None:
         """Start a pass of a feature's reconcilers at once, because a guest waits for it."""
         for controller in self._controllers:
             if controller.reconciler.name == feature:
-                controller.hurry()
+                controller.hurry(vm)
 
     def current_errors(self) -> list[str]:
         """Current errors of all reconcilers, each after the feature's name."""

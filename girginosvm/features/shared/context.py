@@ -34,6 +34,13 @@ class ReadFn(Protocol):
         """Call ``fetch`` with a reader of one consistent state, and return its result."""
 
 
+class HurryFn(Protocol):
+    """Starts a round of a feature's reconciler at once."""
+
+    def __call__(self, feature: str, vm: str = "", /) -> None:
+        """With the ID of a VM, the round may leave the others out."""
+
+
 async def _no_doubt(was_running: bool) -> str:
     return ""
 
@@ -73,7 +80,7 @@ class NodeContext:
         progress: dict[str, int],
         handlers: Callable[[type], dict[Any, Any]],
         trigger: Callable[[str], None] = lambda feature: None,
-        hurry: Callable[[str], None] | None = None,
+        hurry: HurryFn | None = None,
         peers: Peers | None = None,
         log_clock: LogClock | None = None,
         check_ownership: Callable[[bool], Awaitable[str]] = _no_doubt,
@@ -117,7 +124,7 @@ class NodeContext:
         # Starts a round of another feature's reconciler, after a change on the host that no table shows.
         self.trigger = trigger
         # The same without the pause between two rounds, for the steps of a failover.
-        self.hurry = hurry or trigger
+        self.hurry: HurryFn = hurry or (lambda feature, vm="": trigger(feature))
         # Returns the handlers of all features for the subclasses of a type, such as the tasks of VMs.
         self.handlers = handlers
         # The release of girginosvm on this host, and the service that replaces it. A witness has this, too.

@@ -46,10 +46,15 @@ def is_hung(domain: Any, after_s: float | None = None) -> bool:
     return state == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED and duration_s >= (HUNG_AFTER_S if after_s is None else after_s)
 
 
+def status_path(name: str) -> Path:
+    """Return the file in which libvirt saves the state of the running domain with this name."""
+    return STATUS_DIRECTORY / f"{name}.xml"
+
+
 def read_status(name: str, vm: str) -> ET.Element | None:
     """Return what libvirt has saved about the running domain with this name and ID, or None."""
     try:
-        status = ET.parse(STATUS_DIRECTORY / f"{name}.xml").getroot()
+        status = ET.parse(status_path(name)).getroot()
     except (OSError, ET.ParseError):
         return None
     return status if status.findtext("domain/uuid") == vm else None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -12,7 +13,7 @@ from xml.etree import ElementTree as ET
 
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.hung_qemu import read_status
+from girginosvm.hypervisor.libvirt.hung_qemu import read_status, status_path
 from girginosvm.hypervisor.libvirt.managed_domains import find_running
 
 # QEMU pauses the guest when it expects to send the rest of its memory in this time.
@@ -24,6 +25,8 @@ _PASSES_WITH_FIRST_DOWNTIME: Final = 3
 THROTTLE_STEP_PERCENT: Final = 15
 _CHECK_INTERVAL_S: Final = 0.5
 _EXIT_INTERVAL_S: Final = 0.02
+_LAST_INTERVAL_S: Final = 0.002  # when all is sent, and the paused guest waits
+_LAST_PHASES: Final = re.compile(rb"phase='(perform3_done|confirm3)'")
 # libvirt is in this phase when the target has the whole guest. It then only ends QEMU, also after its own restart.
 _CONFIRMED: Final = "job[@async='migration out'][@phase='confirm3']"
 
@@ -55,7 +58,7 @@ async def wait_for_confirmed_exit(name: str, vm: str) -> bool:
         status = read_status(name, vm)
         if status is None:
             return False
-        await _wait_for_exit(int(status.get("pid", "")))
+        await _wait_for_exit(int(status.get("pid", "")), status_path(name))
     except (OSError, ValueError):
         return False
     return _is_confirmed(read_status(name, vm))
@@ -65,7 +68,7 @@ def _is_confirmed(status: ET.Element | None) -> bool:
     return status is not None and status.find(_CONFIRMED) is not None
 
 
-async def _wait_for_exit(pid: int) -> None:
+async def _wait_for_exit(pid: int, status: Path) -> None:
     """Return when a process has exited (pidfd_open(2)), or the kernel has begun to free its memory.
 
     That takes seconds for a large guest. QEMU has closed its disks before, and can run nothing any more.
@@ -76,11 +79,18 @@ async def _wait_for_exit(pid: int) -> None:
         loop.add_reader(process, has_ended.set)
         while not has_ended.is_set() and _has_memory(pid):
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_EXIT_INTERVAL_S):
+                async with asyncio.timeout(_LAST_INTERVAL_S if _is_all_sent(status) else _EXIT_INTERVAL_S):
                     await has_ended.wait()
     finally:
         loop.remove_reader(process)
         os.close(process)
+
+
+def _is_all_sent(status: Path) -> bool:
+    try:
+        return _LAST_PHASES.search(status.read_bytes()) is not None
+    except OSError:
+        return False
 
 
 def _has_memory(pid: int) -> bool:

@@ -102,13 +102,15 @@ class NoEffect:
     async def listen(self, _):
         return 49152
 
-    async def ensure(self, *_):
+    async def ensure(self, *_, **__):
         return ""
 
     remove = stop = finish = cancel = ensure
 
     def close(self):
         pass
+
+    end_limit = close
 
 
 class SimulatedMigrations(FakeMigrations):

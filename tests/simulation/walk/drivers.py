@@ -344,5 +344,5 @@ class _Channel(msgspec.Struct):
     def end_limit(self):
         require_alive()
 
-    async def stop(self):
+    async def stop(self, *, waits=True):
         self.is_running = False

@@ -65,11 +65,12 @@ class ChannelProcess:
         with contextlib.suppress(ProcessLookupError):
             self._process.send_signal(END_LIMIT_SIGNAL)
 
-    async def stop(self) -> None:
+    async def stop(self, *, waits: bool = True) -> None:
         """Kill the process, which closes all its connections."""
         with contextlib.suppress(ProcessLookupError):
             self._process.kill()
-        await self._process.wait()
+        if waits:
+            await self._process.wait()
 
 
 class Channels:
@@ -151,8 +152,13 @@ class Channels:
                     context.log.warning("migration.network", vm=row.vm, network="cluster", detail=reason)
             if settings.disks_mib_s:
                 self._limited[row.vm] = process
-                stack.callback(self._limited.pop, row.vm, None)
-            yield port
+            try:
+                yield port
+            finally:
+                self._limited.pop(row.vm, None)
+            if is_source and not row.is_offline:  # the guest is paused until the source has reported
+                stack.pop_all()
+                await process.stop(waits=False)
 
     def end_limit(self, vm: str) -> None:
         """End the limit of a migration that is cancelled. QEMU first waits for the data that is on its way."""

@@ -102,7 +102,8 @@ class Arrival:
             return
         if not await self._context.read(self._has_arrived):
             return
-        fences.hurry(self._context)
+        if any(disk.is_replicated or disk.is_shared for disk in vm.disks):
+            fences.hurry(self._context)
         with contextlib.suppress(Problem):
             access = disk_access(self._context, vm.id, vm.disks)
             if not vm.is_paused and await access.may_write():
@@ -110,7 +111,7 @@ class Arrival:
                 await wait_for_opening(self._context, vm.id)
                 await host.domains.start(vm.id, generation=self.row.generation, may_boot=False)
                 self._context.log.info("migration.resumed", vm=vm.name)
-        self._context.hurry("vm")  # its report ends the operation
+        self._context.hurry("vm", vm.id)  # its report ends the operation
 
     def _has_arrived(self, reader: Reader) -> bool:
         """Return whether the migration is complete. A takeover also gives this node the next generation, but leaves the

@@ -144,6 +144,21 @@ def test_changes_of_single_vms_do_not_postpone_the_pass_for_all() -> None:
     assert round(watcher.run_times[-1]) == 31
 
 
+def test_urgent_pass_for_one_vm_leaves_the_others_out() -> None:
+    loop, watcher = VirtualTimeLoop(), VmWatcher()
+
+    async def run() -> None:
+        controller = Controller(watcher, Logger(level="error"))
+        loop.call_at(1.1, controller.hurry, "a")
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(5):
+                await controller.run()
+
+    loop.run_until_complete(run())
+    loop.close()
+    assert (watcher.selections, round(watcher.run_times[1], 3)) == ([None, {"a"}], 1.1)
+
+
 def test_pass_after_a_failed_one_is_about_all_vms() -> None:
     watcher = VmWatcher()
     watcher.fails = True

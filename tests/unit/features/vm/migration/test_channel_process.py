@@ -20,12 +20,14 @@ class Process:
         self.settings = settings
         return 49152
 
-    async def stop(self):
+    async def stop(self, *, waits=True):
         self.is_running = False
 
 
 def migration(vm, target="h2"):
-    return SimpleNamespace(vm=vm, generation=1, source="h1", target=target, port=49152, bandwidth_mib_s=0)
+    return SimpleNamespace(
+        vm=vm, generation=1, source="h1", target=target, port=49152, bandwidth_mib_s=0, is_offline=False
+    )
 
 
 def run(monkeypatch, engine, scenario):

@@ -6,12 +6,14 @@ node's own connections to others stay tracked, since a firewall of the host lets
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from girginosvm.core.host.connection_types import PortRange, TrackingSpec
 from girginosvm.core.host.network_types import VXLAN_PORT
 from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.hypervisor.conntrack.masquerading import FIRST_PORT, LAST_PORT
+from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
 _DRBD: Final = PortRange("tcp", 7789, 7988)
@@ -28,14 +30,14 @@ _TOO_LARGE: Final = {
 _UNFRAGMENTED: Final = {"ip": "ip frag-off & 0x3fff == 0", "ip6": "exthdr frag missing"}
 
 
-def inet_definitions(spec: TrackingSpec) -> str:
-    """Return the definitions for the family inet.
+def inet_definitions(spec: TrackingSpec, first_rules: Sequence[str]) -> str:
+    """Return the definitions for the family inet. ``first_rules`` share the chain for arriving packets.
 
     If the host redirects another port to one of ours, such as 443 to the panel, the answers need their entries. The
     first such packet puts our port into a set, and its answers are tracked from then on."""
-    text = _translation_guard(spec)
+    text, start = _translation_guard(spec), [hook("prerouting", -300), *first_rules]
     if not spec.address:
-        return text
+        return text + chain("node_arriving", start) if first_rules else text
     family, ports = _family(spec), _tcp_ports(spec)
     own = f'oifname != "lo" {family} saddr {spec.address}'
     leaving = [f"{own} tcp sport {ports} tcp sport != @redirected notrack", f"{own} udp sport {spec.raft_port} notrack"]
@@ -44,24 +46,30 @@ def inet_definitions(spec: TrackingSpec) -> str:
         leaving += [f"{to_node} tcp sport {_DRBD_PORTS} notrack", f"{to_node} udp dport {VXLAN_PORT} notrack"]
         leaving.append(f"{to_node} {_PROBE_ANSWER} notrack")
     arriving, replication_leaving = _replication_rules(spec)
+    addresses = [spec.address, spec.replication_address] if arriving else [spec.address]
     redirected = f"ct status dnat {family} daddr {spec.address} tcp dport {ports} add @redirected {{ tcp dport }}"
     return (
         f"{text}  set redirected {{ type inet_service; flags dynamic; size 16; }}\n"
-        + chain("node_arriving", [hook("prerouting", -300), *_arriving_rules(spec), *arriving])
+        + chain("to_node", [*_arriving_rules(spec), *arriving])
+        + chain("node_arriving", [*start, *(f"{_family_of(text)} daddr {text} goto to_node" for text in addresses)])
         + chain("node_redirected", [hook("input", -100), redirected])
         + chain("node_leaving", [hook("output", -300), *leaving, *replication_leaving])
     )
 
 
-def bridge_definitions(spec: TrackingSpec) -> str:
-    """Return the definitions for the family bridge: if the node's address is on a bridge, that tracks packets first."""
-    if not spec.address:
+def bridge_definitions(spec: TrackingSpec, *, marks_bridged: bool) -> str:
+    """Return the definitions for the family bridge: if the node's address is on a bridge, that tracks packets first.
+
+    ``marks_bridged``: the frames that are not for the host get their mark in the same chain."""
+    if not spec.address and not marks_bridged:
         return ""
-    whole = f"meta pkttype host {_UNFRAGMENTED[_family(spec)]}"
-    rules = [f"{whole} {rule}" for rule in _arriving_rules(spec)]
-    whole = f"meta pkttype host {_UNFRAGMENTED[_family_of(spec.replication_address)]}"
-    rules += [f"{whole} {rule}" for rule in _replication_rules(spec)[0]]
-    return chain("node_arriving", [hook("prerouting", -270), *rules])
+    mark = f"meta mark set meta mark | {marks.BRIDGED:#x} " if marks_bridged else ""
+    rules = [hook("prerouting", -270), f"meta pkttype != host {mark}accept"]
+    if spec.address:
+        rules += [f"{_UNFRAGMENTED[_family(spec)]} {rule}" for rule in _arriving_rules(spec)]
+        whole = _UNFRAGMENTED[_family_of(spec.replication_address)]
+        rules += [f"{whole} {rule}" for rule in _replication_rules(spec)[0]]
+    return chain("node_arriving", rules)
 
 
 def untracked_ports(spec: TrackingSpec) -> set[PortRange]:

@@ -23,7 +23,7 @@ _TRANSLATED_DIVISOR: Final = 4
 # The kernel checks all connections of a counter for each new one. So each guest has many counters with a small share.
 _CONNECTIONS_PER_COUNTER: Final = 128
 _FROM_GUEST: Final = f"meta mark & {marks.GUEST:#x} != 0"
-_NEW: Final = "ct state new ct status & confirmed == 0"
+_NEW: Final = "ct status & confirmed == 0 ct state new"  # UDP without answers stays new
 _DROP_ENDED: Final = f"ct mark & {marks.ENDED:#x} != 0 meta l4proto tcp drop"
 _SOLICITATIONS: Final = (
     "  set solicitations { type ether_addr; flags dynamic, timeout; timeout 1m; size 65535; }\n"
@@ -41,23 +41,23 @@ _SOLICITATIONS: Final = (
 
 def definitions(spec: TrackingSpec, *, tracks_on_bridges: bool) -> dict[str, str]:
     """Return the contents of the table, by family. ``tracks_on_bridges``: the kernel has nf_conntrack_bridge."""
-    inet, bridge = node_ports.inet_definitions(spec), node_ports.bridge_definitions(spec)
-    if nics := spec.interfaces:
+    nics = spec.interfaces
+    # br_netfilter shows the packets inside bridges to inet. ``notrack`` skips those with a zone.
+    untracked = [f"meta mark & {marks.BRIDGED:#x} != 0 iifname {_bridges(nics)} notrack accept"] if nics else []
+    inet = node_ports.inet_definitions(spec, untracked)
+    bridge = node_ports.bridge_definitions(spec, marks_bridged=bool(nics) and not tracks_on_bridges)
+    if nics:
         inet += _inet_chains(spec)
         bridge += _SOLICITATIONS + _flood_chain(nics)
         if tracks_on_bridges and any(nic.has_firewall for nic in nics):
             bridge += _native_chains(spec)
-        mark = f"meta pkttype != host meta mark set meta mark | {marks.BRIDGED:#x}"
-        bridge += "" if tracks_on_bridges else chain("bridged", [hook("prerouting", -275), mark])
     return {"inet": inet, "bridge": bridge}
 
 
 def _inet_chains(spec: TrackingSpec) -> str:
-    """With br_netfilter, these chains also see the packets inside bridges. ``notrack`` skips those with a zone."""
+    """With br_netfilter, these chains also see the packets inside bridges."""
     nics, limit = spec.interfaces, spec.max_connections
-    untracked = f"meta mark & {marks.BRIDGED:#x} != 0 iifname {_bridges(nics)} notrack"
-    text = chain("without_firewall", [hook("prerouting", -305), untracked])
-    text += "".join(chain(f"ended_{name}", [hook(name, -160), _DROP_ENDED]) for name in ("prerouting", "output"))
+    text = "".join(chain(f"ended_{name}", [hook(name, -160), _DROP_ENDED]) for name in ("prerouting", "output"))
     if not limit:
         return text
     # The mark of a VPC replaces that of its guests.

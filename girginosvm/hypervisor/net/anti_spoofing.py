@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from girginosvm.core.errors import HostError
@@ -19,8 +20,13 @@ from girginosvm.hypervisor.net import link_rules
 _TAP: Final = re.compile(r"gvm[A-Za-z0-9_]{1,12}")
 _MAC: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 _NEIGHBOUR_DISCOVERY: Final = "ether type ip6 icmpv6 type 135-136"
-# What no guest may send.
+# The mask leaves out the destination ports 64 to 71, or 546 and 547. `th dport !=` would not do: nft 1.0.6 joins it
+# with `th sport !=` into one comparison, which is true if either port differs.
+_NOT_DHCP: Final = "th sport != 67 @th,0,32 & 0xfff8 != 64"
+_NOT_DHCP6: Final = "th sport != 547 @th,0,32 & 0xfffe != 546"
 SHARED_CHAINS: Final = {
+    "ordinary_ipv6": ["ip6 nexthdr tcp accept", f"ip6 nexthdr udp {_NOT_DHCP6} accept"],
+    # What no guest may send.
     "all_arp": ["@nh,0,48 != 0x000108000604 drop"],  # with other sizes, the addresses would be elsewhere
     # DHCP servers, from whatever port they send: clients check only their own.
     "all_ipv4": ["udp sport 67 drop", "udp dport 68 drop", "udp dport 67 ip frag-off & 0x3fff != 0 drop"],
@@ -36,8 +42,8 @@ SHARED_CHAINS: Final = {
         "icmpv6 type 135-136 ip6 length > 32 drop",  # only the first option is checked
         "ip6 saddr :: icmpv6 type { nd-neighbor-solicit, nd-router-solicit, mld-listener-report, 143 } accept",
     ],
+    "all_frames": ["ether type vmap { ip : jump all_ipv4, ip6 : jump all_ipv6, arp : jump all_arp }"],
 }
-SHARED_RULE: Final = "ether type vmap { ip : jump all_ipv4, ip6 : jump all_ipv6, arp : jump all_arp }"
 
 
 def rules_of(spec: InterfaceFilter) -> list[str]:
@@ -51,7 +57,9 @@ def rules_of(spec: InterfaceFilter) -> list[str]:
         raise HostError("guard-invalid", f"cannot create the anti-spoofing filter of {spec.tap}: {error}") from error
     mac, arp = f"0x{spec.mac.replace(':', '')}", f"ether type arp arp saddr ether {spec.mac}"
     rules = [
+        *(_shortcuts(spec.mac, prefixes) if spec.link.is_connected else ()),
         f"ether saddr != {spec.mac} drop",
+        "jump all_frames",
         *link_rules.from_guest(spec.link),
         f"ether type ip udp dport 67 @th,288,48 != {mac} drop",  # a DHCP request for another client (RFC 2131, 2)
         *request_rules(spec),
@@ -68,6 +76,16 @@ def rules_of(spec: InterfaceFilter) -> list[str]:
         rules += _ipv6_rules(mac, [*ipv6, ipaddress.IPv6Network(eui64_address("fe80::/64", spec.mac))])
     # With a reverse ARP request, QEMU tells the switches where a VM is after its migration.
     return [*rules, f"ether type 0x8035 @nh,48,16 3 @nh,64,48 {mac} accept", "drop"]
+
+
+def _shortcuts(mac: str, prefixes: Sequence[ipaddress.IPv4Network | ipaddress.IPv6Network]) -> list[str]:
+    """Return rules that accept most packets early (ADR 0156). They must match nothing that a later rule drops."""
+    ipv4 = [f" ip saddr {prefix}" for prefix in prefixes if prefix.version == 4] if prefixes else [""]
+    ipv6 = [f" ip6 saddr {prefix}" for prefix in prefixes if prefix.version == 6] if prefixes else [""]
+    return [
+        *(f"ether saddr {mac} ether type ip{source} {_NOT_DHCP} accept" for source in ipv4),
+        *(f"ether saddr {mac} ether type ip6{source} jump ordinary_ipv6" for source in ipv6),
+    ]
 
 
 def _ipv6_rules(mac: str, prefixes: list[ipaddress.IPv6Network]) -> list[str]:

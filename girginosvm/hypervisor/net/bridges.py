@@ -141,10 +141,15 @@ def nat_rules(spec: BridgeSpec) -> str:
     translation = [hook("postrouting", 100, "nat"), *by_protocol, f'{last} comment "gateway {spec.gateway}"']
     forwarding = [
         hook("forward", 0),
-        *masquerading.entering_rules(f"oifname {inside} iifname {outside}"),
-        *masquerading.leaving_rules(f"iifname {inside} oifname {outside}", "ip"),
+        f"oifname {inside} iifname {outside} goto entering",
+        f"iifname {inside} oifname {outside} goto leaving",
     ]
-    chains = chain("postrouting", translation) + chain("forward", forwarding)
+    chains = (
+        chain("postrouting", translation)  # first: ``_remove_former_network`` takes the first prefix for the network
+        + chain("entering", masquerading.entering_rules(""))
+        + chain("leaving", masquerading.leaving_rules("", "ip"))
+        + chain("forward", forwarding)
+    )
     return f"{delete_table(f'ip {table}')}table ip {table} {{\n{chains}}}\n"
 
 

@@ -7,12 +7,12 @@ again: a lookup in progress could find neither, and a frame would be lost or pas
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
+from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, link_rules, marks, shared_rules, tracking_rules
 from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS, HAS_API_ACCESS
 from girginosvm.hypervisor.net.nftables import chain, hook, replace_rules
@@ -23,16 +23,13 @@ TABLE: Final = f"bridge {NAME}"
 MAPS: Final = ("taps", "firewalls_in", "firewalls_out")
 _FROM_GUEST: Final = f"meta mark & {marks.GUEST:#x} != 0"
 _CHAINS: Final = anti_spoofing.SHARED_CHAINS | {
-    "guests": [anti_spoofing.SHARED_RULE, "iifname vmap @taps", "drop"],
+    "guests": ["iifname vmap @taps", "drop"],
     "prerouting": [hook("prerouting", -300), f'iifname "gvm*" meta mark set meta mark | {marks.GUEST:#x} jump guests'],
     "input": [
         hook("input", -300),
         # Frames to the bridge itself (IEEE 802.1Q, 8.6.3) skip prerouting. Guests take no part in spanning trees.
         'iifname "gvm*" ether daddr 01:80:c2:00:00:00-01:80:c2:00:00:0f drop',
     ],
-    # After connection tracking, and before it confirms a new connection.
-    "from_vms": [hook("prerouting", 100), "iifname vmap @firewalls_out"],
-    "to_vms": [hook("postrouting", -200), "oifname vmap @firewalls_in", f'{link_rules.IS_TAGGED} oifname "gvm*" drop'],
 }
 # A tap that was taken out of its bridge is an interface of the host, and the filters of bridges do not see its frames.
 _OUTSIDE_BRIDGE: Final = (hook("prerouting", -450), 'iifname "gvm*" meta iifkind != "bridge" drop')
@@ -55,17 +52,17 @@ class FilterTable(msgspec.Struct):
 
 def build(
     filters: Iterable[InterfaceFilter],
-    firewalls: Iterable[FirewallSpec],
+    all_filters: Sequence[InterfaceFilter],
     tracking: Tracking,
     shared: shared_rules.SharedRules,
 ) -> FilterTable:
-    """Return the chains of these filters, with the common ones. ``firewalls`` are those of all taps."""
-    firewalls = list(firewalls)
+    """Return the chains of these filters, with the common ones. ``all_filters`` are those of all taps."""
+    firewalls = [spec.firewall for spec in all_filters if spec.firewall is not None]
     common, inet = tracking_rules.zone_chains(firewalls, tracking)
     common["always"] = firewall_rules.always_accepted(tracking) if firewalls else []
     common["always_trunk"] = firewall_rules.always_accepted(tracking, is_trunk=True) if firewalls else []
     table = FilterTable(
-        _CHAINS | shared_rules.VERDICT_CHAINS | common,
+        _CHAINS | shared_rules.VERDICT_CHAINS | common | _firewall_hooks(all_filters, tracking),
         inet=chain("loose_taps", _OUTSIDE_BRIDGE) + chain("input", _HOST_INPUT) + inet,
     )
     for spec in filters:
@@ -79,6 +76,22 @@ def build(
         for (map_name, name), lines in chains.items():
             table.chains[name], table.jumps[map_name, spec.tap] = lines, name
     return table
+
+
+def _firewall_hooks(filters: Sequence[InterfaceFilter], tracking: Tracking) -> dict[str, list[str]]:
+    """Return the chains that lead to the firewalls, after connection tracking and before it confirms a connection.
+
+    Every firewall accepts the packets of known connections, so those need no lookup of their tap (ADR 0156)."""
+    chains, to_vms = {}, [hook("postrouting", -200)]
+    are_connected = all(spec.link.is_connected for spec in filters)
+    if has_firewall := any(spec.firewall for spec in filters):
+        established = tracking_rules.established_match(tracking)
+        chains["from_vms"] = [hook("prerouting", 100), f"{established} accept", "iifname vmap @firewalls_out"]
+        if are_connected:
+            to_vms += [f"{established} ether type {untagged} accept" for untagged in ("ip", "ip6")]
+    if has_firewall or any(link_rules.to_guest(spec.link) for spec in filters):
+        to_vms.append("oifname vmap @firewalls_in")
+    return chains | {"to_vms": [*to_vms, f'{link_rules.IS_TAGGED} oifname "gvm*" drop']}
 
 
 def script(before: FilterTable, after: FilterTable, *, rewritten: Iterable[str] = ()) -> str:

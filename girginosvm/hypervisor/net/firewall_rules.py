@@ -40,9 +40,12 @@ def always_accepted(tracking: Tracking, *, is_trunk: bool = False) -> list[str]:
     """Return the rules that come first in every firewall. That of a trunk looks at the protocol behind the tag."""
     protocol = "meta protocol" if is_trunk else "ether type"
     return [
+        *(f"{established_match(tracking)} {protocol} {name} accept" for name in ("ip", "ip6")),
+        # No rule below is about these packets. A stream of UDP without answers comes here with each one.
+        f"{protocol} ip ip frag-off & 0x1fff == 0 return",
+        f"{protocol} ip6 ip6 nexthdr udp return",
         f"{protocol} {{ arp, 0x8035 }} accept",
         f"{protocol} != {{ ip, ip6 }} drop",
-        f"{established_match(tracking)} accept",
         "icmpv6 type 133-136 ip6 hoplimit 255 accept",  # neighbour discovery
         "icmpv6 type { 130-132, 143 } ip6 hoplimit 1 accept",  # multicast listeners, which it needs
         # The host has reassembled a routed packet, and split it again. Its first fragment decides.

@@ -27,6 +27,8 @@ _OPENS_CONNECTION: Final = "tcp flags & (syn | ack) == syn"
 # The Raft port is closed while it is in this set. An agent that does not run learns of no new member, so it expires.
 _CLOSED_RAFT: Final = "closed_raft"
 RAFT_CLOSED_S: Final = 60
+# Up to this number, comparing a packet with each address is faster than a lookup in a set.
+_MAX_COMPARED_ADDRESSES: Final = 16
 
 DEVICE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 
@@ -60,7 +62,11 @@ def management_rules(management: ManagementEndpoints) -> str:
     if api_taps:
         rules.append(f"meta mark set meta mark & {0xFFFFFFFF ^ marks.API_ACCESS:#x}")  # another program may use the bit
         rules.append(f"iifname {one_of(api_taps)} meta mark set meta mark | {marks.API_ACCESS:#x}")
-    addresses = _by_family((*management.addresses, LINK_GATEWAY))
+    known = (*management.addresses, LINK_GATEWAY)
+    addresses = _by_family(known)
+    ipv4 = sorted({each for each in map(parse_address, known) if each.version == 4}, key=int)
+    if len(ipv4) <= _MAX_COMPARED_ADDRESSES:
+        rules.append("".join(f"ip daddr != {each} " for each in ipv4) + "accept")
     rules += [f"{family} daddr {listed} jump closed" for family, listed in addresses.items()]
     rules.append("ip6 daddr fe80::/10 jump closed")  # a link-local address does not say which node has it
     return chain("closed", closed) + chain("prerouting", rules)

@@ -87,8 +87,8 @@ class NftPacketFilter:
 
     def _difference(self, active: tuple[InterfaceFilter, ...], rules: tuple[InterfaceFilter, ...]) -> str:
         old, new = set(active), set(rules)
-        before = filter_table.build(old - new, _firewalls(active), self._tracking, self._shared)
-        after = filter_table.build(new - old, _firewalls(rules), self._tracking, self._shared)
+        before = filter_table.build(old - new, active, self._tracking, self._shared)
+        after = filter_table.build(new - old, rules, self._tracking, self._shared)
         return filter_table.script(before, after, rewritten=after.jumps.values())
 
     async def _write_all(self, rules: tuple[InterfaceFilter, ...]) -> None:
@@ -106,7 +106,7 @@ class NftPacketFilter:
             await self._tables.write(await asyncio.to_thread(self._replacement, rules), is_complete=True)
 
     def _complete_script(self, found: filter_table.FilterTable, rules: tuple[InterfaceFilter, ...]) -> str:
-        return filter_table.script(found, filter_table.build(rules, _firewalls(rules), self._tracking, self._shared))
+        return filter_table.script(found, filter_table.build(rules, rules, self._tracking, self._shared))
 
     def _replacement(self, rules: tuple[InterfaceFilter, ...]) -> str:
         """Return one transaction that deletes the tables and writes them again."""

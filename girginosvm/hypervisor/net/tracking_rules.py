@@ -22,13 +22,13 @@ def established_match(tracking: Tracking) -> str:
 
 
 def zone_chains(firewalls: Iterable[FirewallSpec], tracking: Tracking) -> tuple[dict[str, list[str]], str]:
-    """Return the chains for the family bridge, and the definitions for inet. Without a firewall they have no rules,
+    """Return the chains for the family bridge, and the definitions for inet. Without a firewall there are none,
     so that the kernel tracks nothing."""
     bridges = sorted({(firewall.bridge, firewall.zone, firewall.is_vpc) for firewall in firewalls})
     zones = f"map {{ {', '.join(f'{_quoted(name)} : {zone}' for name, zone, _ in bridges)} }}"
-    chains = {"zones": [hook("prerouting", -280)]}
     if not bridges:
-        return chains, ""
+        return {}, ""
+    chains = {"zones": [hook("prerouting", -280)]}
     if tracking == "nf_conntrack_bridge":
         # A trunk can send from any address, and must not open a connection in the name of an untagged neighbour.
         used, names = {zone for _, zone, _ in bridges}, one_of(sorted({_quoted(name) for name, _, _ in bridges}))

@@ -24,8 +24,7 @@ TWO = InterfaceFilter("gvmffffffffff0", "52:54:00:00:00:02", ())
 
 
 def ruleset(filters: tuple[InterfaceFilter, ...]) -> str:
-    firewalls = [spec.firewall for spec in filters if spec.firewall]
-    table = filter_table.build(filters, firewalls, "nf_conntrack_bridge", SharedRules(filter_table.TABLE))
+    table = filter_table.build(filters, filters, "nf_conntrack_bridge", SharedRules(filter_table.TABLE))
     return filter_table.script(filter_table.FilterTable(), table)
 
 

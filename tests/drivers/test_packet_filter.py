@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import aclosing
 from ipaddress import ip_address, ip_network
@@ -24,6 +22,7 @@ from girginosvm.hypervisor.net.nftables import Tables, list_objects
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.network_drivers import PacketFilter
 from girginosvm.hypervisor.process import run_checked
+from tests.support.bridged_guest import SENTINEL, BridgedGuest, bridged_guest
 from tests.support.spoofed_frames import (
     ALLOWED,
     ALLOWED_DUAL_STACK,
@@ -71,69 +70,12 @@ async def test_changes_of_other_tables_leave_the_filters_in_force(namespace: str
 
 # Addresses that bridges do not forward, IEEE 802.1Q 8.6.3: spanning tree, slow protocols, port authentication, LLDP.
 LINK_LOCAL_MACS = ("0180c2000000", "0180c2000002", "0180c2000003", "0180c200000e")
-SENTINEL = ethernet_frame(MAC, 0x800, udp_packet(IP, OTHER_IP, 7, 7))
-
-
-class BridgedGuest:
-    """A guest at one port of a bridge and a listener at another."""
-
-    def __init__(self) -> None:
-        self.socket = self._open("guest1")
-        self.listener = self._open("guest2")
-        self.sentinel = SENTINEL
-
-    @staticmethod
-    def _open(device: str) -> socket.socket:
-        raw = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
-        raw.bind((device, 0))
-        raw.settimeout(5)
-        return raw
-
-    def passes(self, frame: bytes) -> bool:
-        """Send ``frame`` and then the sentinel; return whether the frame arrived before it."""
-        self.socket.send(frame)
-        self.socket.send(self.sentinel)
-        arrived = False
-        while True:
-            received = self.listener.recv(2048)
-            if received.startswith(self.sentinel):
-                return arrived
-            arrived = (
-                arrived or received[: len(frame)] == frame or (received[6:12] == frame[6:12] and frame[22:] in received)
-            )
-
-    def receives(self, frame: bytes) -> bool:
-        """Return whether ``frame`` arrives before the timeout of the listener."""
-        try:
-            while not self.listener.recv(2048).startswith(frame):
-                pass
-        except TimeoutError:
-            return False
-        return True
 
 
 @pytest.fixture
 def guest(namespace: str) -> Iterator[BridgedGuest]:
-    lines = ["add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0", "set br0 up"]
-    for n in (1, 2):
-        lines += [f"add gvm{n} type veth peer name guest{n}", f"set gvm{n} master br0", f"set gvm{n} up"]
-        lines += [f"set guest{n} up"]
-    for line in lines:
-        subprocess.run(["ip", "link", *line.split()], check=True)
-    for n in (1, 2):
-        deadline = time.monotonic() + 5
-        while "state forwarding" not in _show_port(n) and time.monotonic() < deadline:
-            continue
-    bridged = BridgedGuest()
-    yield bridged
-    bridged.socket.close()
-    bridged.listener.close()
-
-
-def _show_port(n: int) -> str:
-    return subprocess.run(
-        ["bridge", "link", "show", "dev", f"gvm{n}"], check=True, capture_output=True, text=True
-    ).stdout
+    with bridged_guest() as bridged:
+        yield bridged
 
 
 @pytest.mark.host

@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 from contextlib import ExitStack
 
-from tests.support import connection_scenarios, forwarding_scenarios, isolation_scenarios
+from tests.support import connection_scenarios, forwarding_scenarios, isolation_scenarios, open_connection_scenarios
 from tests.support.network_lab import NetworkLab, prepare_labs
 
 _ISOLATION = (
@@ -31,6 +31,7 @@ SCENARIOS = {
     scenario: 2 if scenario in isolation_scenarios.WITH_TWO_NODES else 1 for scenario in _ISOLATION
 } | connection_scenarios.SCENARIOS
 SCENARIOS[forwarding_scenarios.forwarded_ports_reach_their_guests_only] = 2
+SCENARIOS |= dict.fromkeys(open_connection_scenarios.SCENARIOS, 1)
 # `firewall-cmd --add-service=http`, without a start of Python. Scenarios use the port to see that a node is reached.
 _FIREWALLD = ("org.fedoraproject.FirewallD1", "/org/fedoraproject/FirewallD1", "org.fedoraproject.FirewallD1.zone")
 _ALLOW_HTTP = ("busctl", "--timeout=120", "call", *_FIREWALLD, "addService", "ssi", "", "http", "0")

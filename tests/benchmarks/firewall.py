@@ -6,6 +6,8 @@ from __future__ import annotations
 import socket
 import time
 from contextlib import ExitStack
+from pathlib import Path
+from statistics import mean
 
 from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
 from girginosvm.features.network.firewall.rules import FirewallRule
@@ -17,7 +19,8 @@ from tests.support.network_lab import NetworkLab
 from tests.support.node_records import add_node, add_pool, create_vm
 
 RUNS = 7
-SECONDS = 0.5
+# In each run, the two bridges take turns so often and for so long. So other load on the machine meets both alike.
+TURNS, TURN_S = 25, 0.02
 
 
 def measure() -> None:
@@ -32,6 +35,8 @@ def measure() -> None:
         ]
         plain.nodes[0].run("nft", "flush ruleset")
         _compare("anti-spoofing", *pairs, port=80)
+        if Path("/proc/sys/net/bridge").exists():
+            _compare_without_br_netfilter(*pairs)
         lab.run(SetPreset(vm=pairs[1][0].id, name="locked"))
         for first, count in ((2, 100), (100, 1000)):
             for number in range(first, count):
@@ -68,29 +73,51 @@ def _measure_changes(lab, guest, count) -> None:
     node.reconcile()
 
 
+def _compare_without_br_netfilter(plain, filtered) -> None:
+    """AlmaLinux and Debian do not load it. Firewalls need it on a kernel without nf_conntrack_bridge."""
+    settings = [
+        (pair[0].node, f"bridge/bridge-nf-call-{name}tables") for pair in (plain, filtered) for name in ("ip", "ip6")
+    ]
+    for node, name in settings:
+        node.set(name, 0)
+    _compare("anti-spoofing, no br_netfilter", plain, filtered, port=79)
+    for node, name in settings:
+        node.set(name, 1)
+
+
 def _compare(label, plain, filtered, *, port) -> None:
     for name, unit, prepare in (("TCP", "Gbit/s", _tcp), ("UDP, 64 bytes", "kpps", _udp)):
-        steps = [prepare(*pair, port) for pair in (plain, filtered)]
-        reference, ours = zip(*([_rate(step) for step in steps] for _ in range(RUNS)), strict=True)
+        reference, ours = zip(*(_run(prepare, (plain, filtered), port) for _ in range(RUNS)), strict=True)
         print_row(f"{label}: {name}", format_range(ours, unit), f"plain bridge: {format_range(reference, unit)}")
+
+
+def _run(prepare, pairs, port) -> list[float]:
+    with ExitStack() as sockets:
+        steps = [prepare(sockets, *pair, port) for pair in pairs]
+        return list(map(mean, zip(*([_rate(step) for step in steps] for _ in range(TURNS)), strict=True)))
 
 
 def _rate(step) -> float:
     total, began = 0.0, time.perf_counter()
-    while (elapsed := time.perf_counter() - began) < SECONDS:
+    while (elapsed := time.perf_counter() - began) < TURN_S:
         total += sum(step() for _ in range(100))
     return total / elapsed
 
 
-def _tcp(sender, receiver, port):
-    (client, server), data = sender.connect(receiver, receiver.address, port), bytearray(1 << 18)
+def _tcp(sockets, sender, receiver, port):
+    for guest in (sender, receiver):  # every kernel has it; with BBR, some connections stay at half of the speed
+        guest.set("ipv4/tcp_congestion_control", "reno")
+    client, server = map(sockets.enter_context, sender.connect(receiver, receiver.address, port))
+    data = bytearray(1 << 18)
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     server.setblocking(True)
     return lambda: server.recv_into(data, client.send(data), socket.MSG_WAITALL) * 8e-9
 
 
-def _udp(sender, receiver, port):
-    client, server = (guest.socket(socket.AF_INET, socket.SOCK_DGRAM) for guest in (sender, receiver))
+def _udp(sockets, sender, receiver, port):
+    client, server = (
+        sockets.enter_context(guest.socket(socket.AF_INET, socket.SOCK_DGRAM)) for guest in (sender, receiver)
+    )
     server.bind(("", port))
     client.connect((receiver.address, port))
     return lambda: client.send(bytes(64)) and len(server.recv(64)) / 64_000

@@ -14,6 +14,7 @@ from girginosvm.core.guests.pauses import IO_ERROR
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.storage.fullness import is_full
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.vm.desired_state import DesiredNic, DesiredVm
@@ -47,8 +48,8 @@ async def observe_host(
     busy: Collection[str] = (),
 ) -> HostState:
     """Observe the host once for all of these VMs. With ``only``, domains with other IDs and volumes of other VMs are
-    left out. DRBD is not asked for the sake of ``secondaries``, the VMs that are known to wait for a promotion. No pool
-    is asked for the sake of VMs that wait for a fence, or of ``busy`` ones, whose steps are running."""
+    left out. DRBD is not asked for the sake of ``secondaries``, the VMs that are known to wait for a promotion. No
+    shared pool is asked for the sake of VMs that wait for a fence, or of ``busy`` ones, whose steps are running."""
     domains = {domain.id: domain for domain in await host.domains.observe(only)}
     volumes: set[str] = set()
     replicated, files = await compute(len(vms), partial(_disk_paths, vms, busy))
@@ -89,7 +90,7 @@ def _disk_paths(vms: tuple[DesiredVm, ...], busy: Collection[str]) -> tuple[dict
         for disk in vm.disks:
             if disk.is_replicated:
                 replicated.setdefault(vm.id, []).append(disk.path)
-            elif _is_planned_by_volumes(vm, busy):
+            elif kind_of(disk.path).fence == "none" or _is_planned_by_volumes(vm, busy):
                 files.setdefault(os.path.dirname(disk.path), []).append(disk.path)
     return replicated, files
 

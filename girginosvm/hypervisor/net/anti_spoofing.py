@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Sequence
+from ipaddress import IPv4Network, IPv6Network
 from typing import Final
 
 from girginosvm.core.errors import HostError
@@ -78,10 +79,10 @@ def rules_of(spec: InterfaceFilter) -> list[str]:
     return [*rules, f"ether type 0x8035 @nh,48,16 3 @nh,64,48 {mac} accept", "drop"]
 
 
-def _shortcuts(mac: str, prefixes: Sequence[ipaddress.IPv4Network | ipaddress.IPv6Network]) -> list[str]:
+def _shortcuts(mac: str, prefixes: Sequence[IPv4Network | IPv6Network]) -> list[str]:
     """Return rules that accept most packets early (ADR 0156). They must match nothing that a later rule drops."""
-    ipv4 = [f" ip saddr {prefix}" for prefix in prefixes if prefix.version == 4] if prefixes else [""]
-    ipv6 = [f" ip6 saddr {prefix}" for prefix in prefixes if prefix.version == 6] if prefixes else [""]
+    ipv4 = [f" ip saddr {prefix}" for prefix in prefixes if isinstance(prefix, IPv4Network)] if prefixes else [""]
+    ipv6 = [f" ip6 saddr {prefix}" for prefix in prefixes if isinstance(prefix, IPv6Network)] if prefixes else [""]
     return [
         *(f"ether saddr {mac} ether type ip{source} {_NOT_DHCP} accept" for source in ipv4),
         *(f"ether saddr {mac} ether type ip6{source} jump ordinary_ipv6" for source in ipv6),

@@ -7,6 +7,7 @@ routed (NAT) or bridged to the network of the other nodes.
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from typing import Final
 
@@ -64,7 +65,7 @@ def management_rules(management: ManagementEndpoints) -> str:
         rules.append(f"iifname {one_of(api_taps)} meta mark set meta mark | {marks.API_ACCESS:#x}")
     known = (*management.addresses, LINK_GATEWAY)
     addresses = _by_family(known)
-    ipv4 = sorted({each for each in map(parse_address, known) if each.version == 4}, key=int)
+    ipv4 = sorted({each for each in map(parse_address, known) if isinstance(each, ipaddress.IPv4Address)}, key=int)
     if len(ipv4) <= _MAX_COMPARED_ADDRESSES:
         rules.append("".join(f"ip daddr != {each} " for each in ipv4) + "accept")
     rules += [f"{family} daddr {listed} jump closed" for family, listed in addresses.items()]

@@ -171,7 +171,7 @@ NOT_HELD = {
     "RestoreVms",
     "RecoverVm",
     "RecoverNode",
-    "SetNodeTags",
+    *("SetNodeTags", "SetMigrationNetwork"),
 }
 NOTHING: dict[str, Any] = dict.fromkeys(("vms", "vcpu", "memory_mb", "disk_gb", "addresses", "snapshots"), 0)
 

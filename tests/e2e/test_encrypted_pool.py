@@ -102,7 +102,7 @@ def test_cleared_tpm_locks_the_pool_until_the_named_command_is_run(host: TpmServ
     assert node["problem"].endswith("girginosvm storage pool unlock safe --node h1")
     operate(host, "POST", "/v1/pools/safe/unlock", node="h1")
     wait_for_guest(host, "F")
-    # While the guest starts, LVM can answer so late that one report of the pool says so.
+    # While the guest starts, LVM can answer so late that one report calls the pool unreadable.
     pool = wait_for(host, "/v1/pools/safe", lambda pool: pool["nodes"][0]["problem_code"] != "pool-unreadable")
     assert [(each["encryption"], each["problem"]) for each in pool["nodes"]] == [("tpm", "")]
 

@@ -19,7 +19,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.libvirt.host import LibvirtHost
 from girginosvm.hypervisor.shared_storage.ceph import images, librbd
 from tests.benchmarks import failover, migration
-from tests.benchmarks.migration import PLAIN, PLAIN_ADDRESS, RUNS, longest_gap_ms, seconds_of
+from tests.benchmarks.migration import PLAIN, PLAIN_ADDRESS, RUNS, longest_gap, seconds_of
 from tests.benchmarks.result_table import format_range, print_row, ratio
 from tests.support.lab.ceph import POOL, USER, in_network_of
 from tests.support.lab.ceph_cluster import CephCluster
@@ -80,13 +80,14 @@ def _measure_migrations(cluster: CephCluster) -> None:
     first = cluster.hosts["h1"]
     cluster.nodes["h1"]("vm", "create", "web", *VM_OPTIONS, "--address", ADDRESS)
     first.fetch_page(ADDRESS)
-    ours_ms, plain_ms, gaps_ms, plain_gaps_ms = [], [], [], []
+    ours_ms, plain_ms, gaps, plain_gaps = [], [], [], []
     for source, target in islice(cycle((("h1", "h2"), ("h2", "h1"))), RUNS):
-        with longest_gap_ms(first, ADDRESS, gaps_ms):
+        with longest_gap(first, ADDRESS, gaps):
             ours_ms.append(1000 * seconds_of(partial(migration.migrate, cluster, "web", target)))
-        with longest_gap_ms(first, PLAIN_ADDRESS, plain_gaps_ms):
+        with longest_gap(first, PLAIN_ADDRESS, plain_gaps):
             plain_ms.append(1000 * migration.run_virsh_migrate(cluster, PLAIN, source, target))
     _compare(f"live migration on Ceph, {RUNS} runs", ours_ms, "virsh migrate", plain_ms)
+    gaps_ms, plain_gaps_ms = ([gap.coarse_ms for gap in each] for each in (gaps, plain_gaps))
     _compare("  its longest gap of a ping", gaps_ms, "virsh migrate", plain_gaps_ms)
     cluster.hosts["h2"].run("virsh", f"destroy {PLAIN}; undefine {PLAIN}")
     cluster.nodes["h1"]("vm", "delete", "web", "--purge", "--force")

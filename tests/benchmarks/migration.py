@@ -11,16 +11,20 @@ import re
 import shutil
 import signal
 import subprocess
+import tempfile
 import time
 import uuid
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from itertools import cycle, islice, pairwise
+from statistics import median
+from typing import NamedTuple
 
 from girginosvm.hypervisor.migration.switchover import FIRST_DOWNTIME_MS
-from tests.benchmarks.result_table import format_range, print_row
+from tests.benchmarks.result_table import format_range, print_row, ratio
 from tests.support.certificates import Authority
 from tests.support.lab import guest_image
 from tests.support.lab.cluster import MAX_BOOTING_VMS, LabCluster
@@ -32,11 +36,20 @@ from tests.support.node_processes import LocalApi
 RUNS = max(3, int(os.environ.get("MIGRATIONS", "5")) | 1)  # odd, so that both VMs have left h1 before its evacuation
 EVACUATED_VMS = int(os.environ.get("EVACUATED", "10"))
 OTHER_DOMAINS = 200
+EVACUATIONS = 3
 PINGS_PER_S = 20
+FINE_PINGS_PER_S = 100
 PLAIN = "plain"
 TLS = ("--tls", "--tls-destination", "host")
 IMAGES = "/var/lib/libvirt/images"
 PLAIN_ADDRESS = "10.78.0.191"
+
+
+class Gap(NamedTuple):
+    """The longest time between the answers to ``PINGS_PER_S`` pings, and to ``FINE_PINGS_PER_S``."""
+
+    coarse_ms: float
+    fine_ms: float
 
 
 def measure() -> None:
@@ -68,47 +81,37 @@ def give_qemu_certificates(cluster: LabCluster) -> None:
 
 
 def _measure_migrations(cluster: LabCluster, address: str) -> None:
-    durations_s: list[float] = []
-    listed_s: list[float] = []
-    gaps_ms: list[float] = []
-    plain_durations_s: list[float] = []
-    plain_gaps_ms: list[float] = []
-    limited_gaps_ms: list[float] = []
-    for source, target in islice(cycle((("h1", "h2"), ("h2", "h1"))), RUNS):
-        with longest_gap_ms(cluster.hosts["h1"], address, gaps_ms):
-            durations_s.append(seconds_of(partial(migrate, cluster, "web", target)))
-            listed_s.append(durations_s[-1] + seconds_of(partial(_wait_until_listed, cluster, "web", target)))
-        with longest_gap_ms(cluster.hosts["h1"], PLAIN_ADDRESS, plain_gaps_ms):
-            plain_durations_s.append(migrate_with_virsh(cluster, PLAIN, source, target))
-    for source, target in islice(cycle((("h2", "h1"), ("h1", "h2"))), RUNS - 1):
-        cluster.hosts[source].run("virsh", "migrate-setmaxdowntime", PLAIN, str(FIRST_DOWNTIME_MS))
-        with longest_gap_ms(cluster.hosts["h1"], PLAIN_ADDRESS, limited_gaps_ms):
-            migrate_with_virsh(cluster, PLAIN, source, target)
-    directions = islice(cycle((("h2", "h1"), ("h1", "h2"))), RUNS - 1)
-    encrypted_s = [migrate_with_virsh(cluster, PLAIN, source, target, *TLS) for source, target in directions]
-    comparison = f"virsh migrate --copy-storage-all: {{}}; {RUNS} runs each, alternating"
-    plain = comparison.format(_format_ms(plain_durations_s))
-    print_row("live migration with disk, the command", _format_ms(durations_s), plain)
-    print_row(
-        "the same, beside virsh with encryption",
-        _format_ms(durations_s),
-        f"--tls: {_format_ms(encrypted_s)}; {RUNS - 1} runs",
-    )
-    print_row("the same, and a `vm list` that shows it", _format_ms(listed_s), plain)
-    print_row(
-        f"longest gap of a ping, {PINGS_PER_S} each second",
-        format_range(gaps_ms, "ms"),
-        comparison.format(format_range(plain_gaps_ms, "ms")),
-    )
-    print_row(
-        "the same, beside virsh with our limit of the pause",
-        format_range(gaps_ms, "ms"),
-        f"migrate-setmaxdowntime {FIRST_DOWNTIME_MS}: {format_range(limited_gaps_ms, 'ms')}; {RUNS - 1} runs",
-    )
+    durations_s: dict[str, list[float]] = defaultdict(list)
+    gaps: dict[str, list[Gap]] = defaultdict(list)
+    ways = cycle((("h1", "h2"), ("h2", "h1")))
+    for target in islice(cycle(("h2", "h1")), RUNS):
+        with longest_gap(cluster.hosts["h1"], address, gaps["ours"]):
+            durations_s["ours"].append(seconds_of(partial(migrate, cluster, "web", target)))
+            listing_s = seconds_of(partial(_wait_until_listed, cluster, "web", target))
+        durations_s["listed"].append(durations_s["ours"][-1] + listing_s)
+        for kind, way in zip(("plain", "tls", "limited"), ways, strict=False):
+            if kind == "limited":
+                cluster.hosts[way[0]].run("virsh", "migrate-setmaxdowntime", PLAIN, str(FIRST_DOWNTIME_MS))
+            with longest_gap(cluster.hosts["h1"], PLAIN_ADDRESS, gaps[kind]):
+                durations_s[kind].append(migrate_with_virsh(cluster, PLAIN, *way, *(TLS if kind == "tls" else ())))
+    plain, limited = "virsh migrate --copy-storage-all", f"migrate-setmaxdowntime {FIRST_DOWNTIME_MS}"
+    times_ms = {kind: [1000 * each for each in values] for kind, values in durations_s.items()}
+    coarse_ms = {kind: [gap.coarse_ms for gap in values] for kind, values in gaps.items()}
+    fine_ms = {kind: [gap.fine_ms for gap in values] for kind, values in gaps.items()}
+    for label, ours, name, theirs in (
+        ("live migration with disk, the command", times_ms["ours"], plain, times_ms["plain"]),
+        ("the same, beside virsh with encryption", times_ms["ours"], "--tls", times_ms["tls"]),
+        ("the same, and a `vm list` that shows it", times_ms["listed"], plain, times_ms["plain"]),
+        (f"longest gap of a ping, {PINGS_PER_S} each second", coarse_ms["ours"], plain, coarse_ms["plain"]),
+        ("the same, beside virsh with our limit of the pause", coarse_ms["ours"], limited, coarse_ms["limited"]),
+        (f"the same, with {FINE_PINGS_PER_S} pings each second", fine_ms["ours"], limited, fine_ms["limited"]),
+    ):
+        _print_beside(label, ours, name, theirs, "ms")
 
 
-def _format_ms(durations_s: list[float]) -> str:
-    return format_range((1000 * each for each in durations_s), "ms")
+def _print_beside(label: str, ours: list[float], name: str, theirs: list[float], unit: str) -> None:
+    comparison = f"{name}: {format_range(theirs, unit)}; {ratio(median(ours), median(theirs))}; {len(ours)} runs each"
+    print_row(label, format_range(ours, unit), comparison)
 
 
 def _measure_beside_other_domains(cluster: LabCluster, address: str) -> None:
@@ -121,11 +124,11 @@ def _measure_beside_other_domains(cluster: LabCluster, address: str) -> None:
         host.run("virsh", "; ".join(f"define {host.root}/{name}.xml" for name in names))
     time.sleep(5)  # the nodes report them as unmanaged VMs
     durations_s: list[float] = []
-    gaps_ms: list[float] = []
+    gaps: list[Gap] = []
     for target in islice(cycle(("h1", "h2")), RUNS - 1):
-        with longest_gap_ms(cluster.hosts["h1"], address, gaps_ms):
+        with longest_gap(cluster.hosts["h1"], address, gaps):
             durations_s.append(seconds_of(partial(migrate, cluster, "web", target)))
-    gap = f"longest gap of a ping: {format_range(gaps_ms, 'ms')}; {RUNS - 1} runs"
+    gap = f"longest gap of a ping: {format_range((each.coarse_ms for each in gaps), 'ms')}; {RUNS - 1} runs"
     print_row(f"live migration beside {OTHER_DOMAINS} stopped domains", format_range(durations_s, "s"), gap)
     for host in cluster.hosts.values():
         host.run("virsh", "; ".join(f"undefine {name}" for name in names))
@@ -138,22 +141,35 @@ def _measure_evacuation(cluster: LabCluster) -> None:
     with ThreadPoolExecutor(MAX_BOOTING_VMS) as pool:
         list(pool.map(partial(_create_vm, cluster), addresses, addresses.values()))
 
-    def have_all_moved() -> bool:
-        return all((vm["node"], vm["state"]) == ("h2", "running") for vm in api.call("GET", "/v1/vms")["items"])
+    def run_on(name: str) -> bool:
+        vms = api.call("GET", "/v1/vms")["items"]
+        return all((vm["node"], vm["state"]) == (name, "running") for vm in vms if vm["name"] in addresses)
 
-    def evacuate() -> None:
-        node("node", "maintenance", "on", "h1")
-        wait_until(have_all_moved, 600, "all VMs to run on h2")
+    def set_maintenance(word: str, target: str) -> None:
+        node("node", "maintenance", word, "h1")
+        wait_until(partial(run_on, target), 600, f"all VMs to run on {target}")
 
-    duration_s = seconds_of(evacuate)
-    with ThreadPoolExecutor(MAX_BOOTING_VMS) as pool:
-        list(pool.map(partial(replace_by_plain_vm, cluster), addresses, addresses.values()))
-    for count, source, target in ((2, "h2", "h1"), (4, "h1", "h2")):
+    def move_with_virsh(count: int, *options: str) -> float:
+        source, target = next(ways)
         began = time.perf_counter()
         with ThreadPoolExecutor(count) as pool:
-            list(pool.map(partial(migrate_with_virsh, cluster, source=source, target=target), addresses))
-        comparison = f"virsh migrate --copy-storage-all, {count} at a time: {time.perf_counter() - began:.1f} s"
-        print_row(f"evacuation of a host with {EVACUATED_VMS} VMs, one run", f"{duration_s:.1f} s", comparison)
+            list(pool.map(lambda name: migrate_with_virsh(cluster, name, source, target, *options), addresses))
+        return time.perf_counter() - began
+
+    durations_s, ways = list[float](), cycle((("h2", "h1"), ("h1", "h2")))
+    for run in range(EVACUATIONS):
+        if run:
+            set_maintenance("off", "h1")
+        time.sleep(2)  # the nodes delete what the last moves have left
+        durations_s.append(seconds_of(partial(set_maintenance, "on", "h2")))
+    with ThreadPoolExecutor(MAX_BOOTING_VMS) as pool:
+        list(pool.map(partial(replace_by_plain_vm, cluster), addresses, addresses.values()))
+    label = f"evacuation of a host with {EVACUATED_VMS} VMs"
+    for count in (2, 4):
+        comparison = f"virsh migrate --copy-storage-all, {count} at a time: {move_with_virsh(count):.1f} s"
+        print_row(f"{label}, one run", f"{durations_s[0]:.1f} s", comparison)
+    encrypted_s = [move_with_virsh(2, *TLS) for _ in range(EVACUATIONS)]
+    _print_beside(f"{label}, beside virsh with encryption", durations_s, "--tls, 2 at a time", encrypted_s, "s")
 
 
 def seconds_of(action: Callable[[], object]) -> float:
@@ -249,15 +265,24 @@ def run_virsh_migrate(cluster: LabCluster, name: str, source: str, target: str, 
 
 
 @contextmanager
-def longest_gap_ms(host: LabHost, address: str, gaps_ms: list[float]) -> Iterator[None]:
+def longest_gap(host: LabHost, address: str, gaps: list[Gap]) -> Iterator[None]:
     """Ping an address from behind the bridge during the block, and append the longest time between two answers."""
-    argv = host.command_outside("ping", "-n", "-D", "-i", str(1 / PINGS_PER_S), address)
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, start_new_session=True) as pinging:
+    argv = host.command_outside("ping", "-n", "-D", "-i", str(1 / FINE_PINGS_PER_S), address)
+    with (
+        tempfile.TemporaryFile("w+") as output,
+        subprocess.Popen(argv, stdout=output, start_new_session=True) as pinging,
+    ):
         try:
             yield
             time.sleep(1)  # the last answers after the VM has moved
         finally:
             os.killpg(pinging.pid, signal.SIGTERM)  # also ping, which nsenter(1) waits for
-        output = pinging.communicate()[0]
-    times_s = [float(match[1]) for match in re.finditer(r"^\[([\d.]+)\].*bytes from", output, re.MULTILINE)]
-    gaps_ms.append(1000 * max((after - before for before, after in pairwise(times_s)), default=0.0))
+        pinging.wait()
+        output.seek(0)
+        answers = re.findall(r"^\[([\d.]+)\].*bytes from.*icmp_seq=(\d+)", output.read(), re.MULTILINE)
+
+    def longest_ms(step: int) -> float:
+        times_s = [float(at) for at, number in answers if int(number) % step == 0]
+        return 1000 * max((after - before for before, after in pairwise(times_s)), default=0.0)
+
+    gaps.append(Gap(longest_ms(FINE_PINGS_PER_S // PINGS_PER_S), longest_ms(1)))

@@ -271,12 +271,12 @@ def _ensure_directories(connection: Any, definition: str) -> None:
 
 def create_directories(connection: Any, sockets: Iterable[str], logs: Iterable[str]) -> None:
     """Create the directories of these files. QEMU creates its sockets itself."""
-    owner = file_ownership.detect_qemu_user(connection.getCapabilities())
     try:
         for path in sockets:
             directory = Path(path).parent
             with _CREATING_DIRECTORY:
                 if not directory.exists():
+                    owner = file_ownership.detect_qemu_user(connection.getCapabilities())
                     directory.mkdir(parents=True)
                     os.chmod(directory, 0o750)
                     os.chown(directory, *owner)

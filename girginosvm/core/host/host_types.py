@@ -244,10 +244,14 @@ class DiskCopySpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DomainEvent(msgspec.Struct, frozen=True):
-    """A domain has changed and must be observed again. ``detail`` names the change, such as ``rebooted``."""
+    """A domain has changed and must be observed again. ``detail`` names the change, such as ``rebooted``.
+
+    ``is_switchover``: its guest is now paused at the end of a live migration from or to this host.
+    """
 
     id: str
     detail: str
+    is_switchover: bool = False
 
 
 class PoolFacts(msgspec.Struct, frozen=True):

@@ -368,6 +368,8 @@ class Agent:
         """Pass the events of libvirt on to the reconcilers."""
         async for event in context.host.domains.events():
             self._log.debug("host.event", vm=event.id, detail=event.detail)
+            if event.is_switchover:
+                self._controllers.make_way_for_switchover()
             self._controllers.notify_domain(event.id)
 
     async def _watch_host_shutdown(self, context: NodeContext) -> None:

@@ -32,6 +32,8 @@ _TURN_CHECK_S: Final = 0.05
 _MIN_ROUTINE_INTERVAL_S: Final = 10.0
 # Those that act on the events of a domain. Taps come and go with the domains.
 _DOMAIN_FOLLOWERS: Final = frozenset({"vm", "network", "arpguard", "warm_standby"})
+# The only reconciler for which a guest waits at the end of its migration, unless it hurries others.
+_SWITCHOVER_RECONCILER: Final = "migration"
 
 
 class Reconciler(Protocol):
@@ -79,6 +81,8 @@ class Controller:
         self._hurried = asyncio.Event()
         self._is_work_urgent = False
         self._rested_at_s = 0.0  # when the last pause would end if none had been skipped
+        self._held_until_s = 0.0
+        self._released = asyncio.Event()
         self._failures = 0
         self.last_error = ""
         self._unreported_errors: dict[str, str] = {}
@@ -124,8 +128,20 @@ class Controller:
         self._hurried.set()
         self._is_work_urgent = True
 
+    def hold_back(self) -> None:
+        """Begin no pass until ``release``, or for as long as the longest pause. Hurried passes are not held back."""
+        if not self._hurried.is_set():
+            self._held_until_s = asyncio.get_running_loop().time() + _MAX_PAUSE_S
+            self._released.clear()
+
+    def release(self) -> None:
+        """End ``hold_back``."""
+        self._released.set()
+
     def _on_work_ended(self) -> None:
         self._triggered.set()
+        if self._is_work_urgent:
+            self.release()
         if self._is_work_urgent or self._rested_at_s - asyncio.get_running_loop().time() <= _MAX_OWED_PAUSE_S:
             self._is_work_urgent = False
             self._hurried.set()
@@ -157,6 +173,10 @@ class Controller:
                         await self._hurried.wait()
                 if wait_s >= self._resync_at_s - ended_s - _TIMER_PRECISION_S:  # it has asked for no earlier pass
                     await self._wait_for_turn()
+                if clock() < self._held_until_s:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout_at(self._held_until_s):
+                            await self._released.wait()
 
     async def _wait_for_turn(self) -> None:
         """Let routine passes follow each other. Their intervals often end together, and several threads that compute
@@ -254,6 +274,16 @@ class ControllerManager:
             else:
                 controller.trigger()
 
+    def make_way_for_switchover(self) -> None:
+        """Hold the passes back that a guest does not need while it is paused at the end of its migration.
+
+        Its events and its log entry start some twenty of them, which would share the interpreter with its way back to
+        running. The next ``hurry`` ends this, because a guest may then wait for any of them.
+        """
+        for controller in self._controllers:
+            if controller.reconciler.name != _SWITCHOVER_RECONCILER:
+                controller.hold_back()
+
     def trigger(self, feature: str) -> None:
         """Start a pass of a feature's reconcilers soon."""
         for controller in self._controllers:
@@ -263,6 +293,7 @@ class ControllerManager:
     def hurry(self, feature: str, vm: str = "") -> None:
         """Start a pass of a feature's reconcilers at once, because a guest waits for it."""
         for controller in self._controllers:
+            controller.release()
             if controller.reconciler.name == feature:
                 controller.hurry(vm)
 

@@ -22,7 +22,7 @@ import libvirt
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DomainEvent
 from girginosvm.hypervisor.apparmor import denials
-from girginosvm.hypervisor.libvirt.states import event_name
+from girginosvm.hypervisor.libvirt.states import Switchovers, event_name
 
 AnswerT = TypeVar("AnswerT")
 # With five requests in progress libvirtd stops reading from a connection (max_client_requests). It then misses our
@@ -134,6 +134,7 @@ class LibvirtConnection:
         self._free_calls = asyncio.Semaphore(_MAX_CALLS)
         self._spare_calls = asyncio.Semaphore(_MAX_SPARE_CALLS)
         self._last_call_s = 0.0  # when the newest call on this connection began
+        self._switchovers = Switchovers()
         # Domains whose QEMU was last ended by a signal, not by the guest.
         self.ended_by_host: set[str] = set()
         # Called in asyncio with the ID of the domain, and libvirt's numbers of the event and its detail.
@@ -320,7 +321,8 @@ class LibvirtConnection:
             self.ended_by_host.add(domain.UUIDString())
         elif event in (libvirt.VIR_DOMAIN_EVENT_SHUTDOWN, libvirt.VIR_DOMAIN_EVENT_STARTED):
             self.ended_by_host.discard(domain.UUIDString())
-        self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), event_name(event))))
+        is_switchover = self._switchovers.note_event(domain.UUIDString(), event, detail)
+        self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), event_name(event), is_switchover)))
         for handler in self.lifecycle_handlers:
             self._in_event_loop(partial(handler, domain.UUIDString(), event, detail))
 

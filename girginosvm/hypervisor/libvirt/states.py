@@ -62,3 +62,19 @@ def to_power_state(state: int, reason: int) -> tuple[PowerState, str]:
 def event_name(number: int) -> str:
     """Return the name of a lifecycle event, for the log."""
     return _EVENTS[number] if 0 <= number < len(_EVENTS) else f"event {number}"
+
+
+class Switchovers:
+    """Finds the lifecycle events that show a guest to be paused at the end of its live migration."""
+
+    def __init__(self) -> None:
+        self._arriving: set[str] = set()
+
+    def note_event(self, vm: str, event: int, detail: int) -> bool:
+        """Return whether this is such an event. On the target, libvirt defines the domain when it has all of it."""
+        if (event, detail) == (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_STARTED_MIGRATED):
+            self._arriving.add(vm)
+        elif vm in self._arriving and event in (libvirt.VIR_DOMAIN_EVENT_DEFINED, libvirt.VIR_DOMAIN_EVENT_STOPPED):
+            self._arriving.remove(vm)
+            return bool(event == libvirt.VIR_DOMAIN_EVENT_DEFINED)
+        return (event, detail) == (libvirt.VIR_DOMAIN_EVENT_SUSPENDED, libvirt.VIR_DOMAIN_EVENT_SUSPENDED_MIGRATED)

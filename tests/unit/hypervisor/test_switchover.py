@@ -5,11 +5,13 @@ import os
 import subprocess
 from types import SimpleNamespace
 
+import libvirt
 import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
+from girginosvm.hypervisor.libvirt.states import Switchovers
 from girginosvm.hypervisor.migration import switchover
 
 VM = "0a1b2c3d-0000-4000-8000-000000000000"
@@ -119,3 +121,20 @@ def test_limit_of_the_pause_is_raised_after_three_passes(monkeypatch):
     monkeypatch.setattr(switchover, "_CHECK_INTERVAL_S", 0)
     asyncio.run(switchover.allow_longer_downtime(SimpleNamespace(call=call), VM))
     assert (answers, limits) == ([], [300])
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        pytest.param("SUSPENDED_MIGRATED* STOPPED_MIGRATED UNDEFINED_REMOVED", id="source"),
+        pytest.param("STARTED_MIGRATED DEFINED_ADDED* SUSPENDED_PAUSED RESUMED_UNPAUSED DEFINED_UPDATED", id="target"),
+        pytest.param("STARTED_MIGRATED STOPPED_FAILED DEFINED_ADDED", id="failed-arrival"),
+        pytest.param("DEFINED_ADDED STARTED_BOOTED SUSPENDED_PAUSED DEFINED_UPDATED", id="no-migration"),
+    ],
+)
+def test_only_the_marked_event_of_libvirt_begins_a_switchover(events):
+    switchovers = Switchovers()
+    for word in events.split():
+        detail = getattr(libvirt, f"VIR_DOMAIN_EVENT_{word.rstrip('*')}")
+        event = getattr(libvirt, f"VIR_DOMAIN_EVENT_{word.partition('_')[0]}")
+        assert switchovers.note_event(VM, event, detail) == word.endswith("*"), word

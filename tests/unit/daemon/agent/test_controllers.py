@@ -144,6 +144,49 @@ def test_changes_of_single_vms_do_not_postpone_the_pass_for_all() -> None:
     assert round(watcher.run_times[-1]) == 31
 
 
+def passes_around(*, switchovers: list[float], changes: list[float], hurry_at: float = 0) -> dict[str, list[float]]:
+    """The times of the passes after the first one, for the reconciler of migrations and two others."""
+    loop, manager = VirtualTimeLoop(), ControllerManager(Logger(level="error"))
+    reconcilers = {name: SlowReconciler(0.01) for name in ("migration", "network", "ha")}
+    for name, reconciler in reconcilers.items():
+        reconciler.name = name
+
+    async def run() -> None:
+        for at in switchovers:
+            loop.call_at(at, manager.make_way_for_switchover)
+        for at in changes:
+            loop.call_at(at, manager.notify, ("vm",))
+        if hurry_at:
+            loop.call_at(hurry_at, manager.hurry, "ha")
+        async with asyncio.TaskGroup() as group:
+            manager.start(group, reconcilers.values())
+            await asyncio.sleep(3)
+            manager.stop()
+
+    loop.run_until_complete(run())
+    loop.close()
+    return {name: [round(at, 3) for at in each.run_times[1:]] for name, each in reconcilers.items()}
+
+
+def test_other_passes_wait_a_quarter_of_a_second_for_the_end_of_a_migration() -> None:
+    times = passes_around(switchovers=[1], changes=[1.05, 2])
+    assert times == {"migration": [1.05, 2], "network": [1.25, 2], "ha": [1.25, 2]}
+
+
+def test_guest_that_hurries_one_reconciler_ends_the_wait_of_all() -> None:
+    times = passes_around(switchovers=[1], changes=[1.05], hurry_at=1.1)
+    assert times == {"migration": [1.05], "network": [1.1], "ha": [1.1]}
+
+
+def test_pass_that_was_hurried_before_the_end_of_a_migration_does_not_wait() -> None:
+    assert passes_around(switchovers=[1.006], changes=[1], hurry_at=1.005)["ha"] == [1, 1.01]
+
+
+def test_migrations_that_keep_ending_do_not_keep_a_pass_waiting() -> None:
+    switchovers = [1 + number / 10 for number in range(15)]
+    assert passes_around(switchovers=switchovers, changes=[1.05])["network"] == [1.25]
+
+
 def test_urgent_pass_for_one_vm_leaves_the_others_out() -> None:
     loop, watcher = VirtualTimeLoop(), VmWatcher()
 

@@ -25,8 +25,11 @@ pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 APPLY = ("apply", "--file", bundle_path(__version__))
 FAULTY_UNITS = ("systemctl", "list-units", "--state=failed,not-found", "--no-legend", "girginosvm*")
-# docs/operate/upgrade.md recommends it. It needs feature level 4.
-KEEP_BACKUPS = ("girginosvm", "backup", "deletion", "set", "--keep", "7d", "--admin-only")
+# docs/operate/upgrade.md recommends these commands. Each is listed with the feature level that it needs.
+AFTERWARDS = {
+    4: ("girginosvm", "backup", "deletion", "set", "--keep-for", "7d", "--admin-only"),
+    5: ("girginosvm", "cluster", "safeguard", "set", "boot-quorum", "--enabled"),
+}
 
 
 @pytest.fixture
@@ -75,12 +78,13 @@ def test_protected_guest_and_writes_continue_through_update_rollback_and_confirm
 
     installed.update(*APPLY, "--dry-run")
     update(*APPLY, state="installed", release=__version__, level=previous.level)
-    if previous.level < 4:
-        assert "level-low" in center.run(*KEEP_BACKUPS, check=False).stderr
+    assert "level-low" in center.run(*AFTERWARDS[previous.level + 1], check=False).stderr
     update("rollback", state="rolled-back", release=previous.version, level=previous.level)
     update(*APPLY, state="installed", release=__version__, level=previous.level)
     update("confirm", state="confirmed", release=__version__, level=HIGHEST_SUPPORTED)
-    center.run(*KEEP_BACKUPS)
+    assert {safeguard["state"] for safeguard in cluster.api.call("GET", "/v1/safeguards")["items"]} == {"off"}
+    for command in AFTERWARDS.values():
+        center.run(*command)
     assert "is confirmed" in installed.update("rollback", code=5)
 
     # NBD cannot tell a running QEMU that DRBD has grown, and the acceptance test has to notice that.

@@ -11,6 +11,8 @@ from girginosvm.features.cluster.safeguard.commands import SetSafeguard
 from girginosvm.features.ha.failover.commands import RecoverReplicas
 from girginosvm.features.ha.failover.facts import load_vm
 from girginosvm.features.ha.failover.queries import ExplainFailover
+from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.replica.reports import ReportReplica
 from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.branches import Branches
 from tests.simulation.failover.lost_processes import lose, node_of, simulate, wait_for_service
@@ -85,6 +87,26 @@ def test_source_that_still_writes_is_cut_off_before_the_vm_boots_on_the_target(s
         assert await wait_for_service(cluster, vm) is cluster.second
 
     simulate(storage, scenario)
+
+
+def test_protection_that_the_source_begins_too_late_is_no_problem_of_its_copy():
+    """A problem would end the next request that needs both copies, such as the enlargement of a disk."""
+
+    async def scenario(cluster, vm):
+        def delay_s(command):
+            if isinstance(command, ReportReplica):
+                problems.add(command.problem)
+            return 2.5 if isinstance(command, ReportProtected) and command.node == source.id else 0.01
+
+        problems, source, cluster.commit_delay_s = set(), cluster.first, delay_s
+        end_protection = ReportUnprotected(vm=vm, node=source.id, connected=True)
+        after_step(cluster, "copy", lambda: cluster.run(end_protection, source.id))
+        cluster.run(MigrateVm(vm=vm))
+        await cluster.wait_until(lambda: "is no longer on node first" in source.output.getvalue(), 10)
+        await cluster.run_for(5)
+        assert (migration_result(cluster), problems) == ("done", {""})
+
+    simulate("drbd", scenario)
 
 
 def test_memory_that_the_migration_has_booked_on_the_target_does_not_hold_the_failover():

@@ -206,6 +206,10 @@ class ReplicaReconciler:
             state.waits_for_quorum = True
             await asyncio.sleep(_QUORUM_RETRY_S)
             return
+        except PreconditionFailed:
+            # The log has changed since the plan, as by the end of a migration. That is no problem of the copy, and
+            # must not end a request that waits for it.
+            raise
         except Exception as error:  # bugs, too: a request that waits for this copy has to end
             failure = self._problems[vm] = as_problem(error)
             self._context.log.warning("replica.failed", vm=desired.name, code=failure.code, detail=failure.detail)

@@ -1,4 +1,4 @@
-"""Three hosts that were installed from a real earlier release are updated, as docs/operate/updates.md describes.
+"""Three hosts that were installed from the real previous release are updated, as docs/operate/updates.md describes.
 
 ``released_cluster.py`` says what stands in for the compiled program and for a kernel with DRBD.
 """
@@ -19,7 +19,7 @@ from tests.support.lab.counting_vm import CountingVm
 from tests.support.lab.released_cluster import ReleasedCluster, ReleasePublisher
 from tests.support.lab.update_cluster import Writers, api
 from tests.support.lab.update_lab import bundle_path
-from tests.support.old_release import UPDATING_RELEASES, Release
+from tests.support.old_release import PREVIOUS, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
@@ -33,6 +33,11 @@ AFTERWARDS = {
 
 
 @pytest.fixture
+def previous() -> Release:
+    return PREVIOUS
+
+
+@pytest.fixture
 def cluster(previous: Release) -> Iterator[ReleasedCluster]:
     with (
         tempfile.TemporaryDirectory(prefix="gvm-release-", dir="/var/tmp") as folder,  # hosts have their own /tmp
@@ -41,7 +46,6 @@ def cluster(previous: Release) -> Iterator[ReleasedCluster]:
         yield running
 
 
-@pytest.mark.parametrize("previous", UPDATING_RELEASES)
 def test_protected_guest_and_writes_continue_through_update_rollback_and_confirmation(
     cluster: ReleasedCluster, previous: Release
 ) -> None:

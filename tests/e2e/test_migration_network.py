@@ -15,6 +15,7 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.migration.rate_limit import HEAD_START_BYTES
 from tests.integration.test_upgrade import releases
 from tests.support import old_release
+from tests.support.lab import loop_lvm
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.disk_moves import move, qemu_io, sent_bytes
 from tests.support.lab.lab_node import NETWORK_OPTIONS
@@ -163,18 +164,23 @@ def test_migration_leaves_room_on_the_replication_network_and_avoids_it_when_it_
     assert sent_bytes(second) - before < FILLED_MIB * MIB
 
 
-def test_limit_is_for_the_data_of_all_disks_together(cluster):
+@pytest.mark.parametrize(
+    ("place", "size_gb"), [({"path": "/srv/other"}, 8), ({"volume_group": loop_lvm.GROUP}, 2)], ids=("files", "lvm")
+)
+def test_limit_is_for_the_data_of_all_disks_together(cluster, place, size_gb):
     """With their empty parts, the disks would need longer than a move may take here."""
+    for each in cluster.hosts.values():
+        loop_lvm.install(each)
     start_nodes(cluster)
     node, host = cluster.nodes["h1"], cluster.hosts["h1"]
     options = ("--image", "guest", "--network", "lab", "--memory", "128", "--node", "h1", "--no-start")
     vm = node("vm", "create", "web", *options)["vm"]
     for number in (1, 2):
-        move(api(cluster), "/v1/vms/web/disks", size_gb=8)
+        move(api(cluster), "/v1/vms/web/disks", size_gb=size_gb)
         qemu_io(cluster, vm, number, "write -P 7 1G 100M")
     node("vm", "start", vm)
     wait_until_filled(host, FILLED_MIB)
-    api(cluster).call("POST", "/v1/pools", {"name": "other", "path": "/srv/other"})
+    api(cluster).call("POST", "/v1/pools", {"name": "other", **place})
     api(cluster).wait_for("/v1/pools/other", lambda pool: len(pool["nodes"]) == 2)
     move(api(cluster), "/v1/vms/web/migrate", pool="other")  # QEMU then goes through the whole of each disk
     began_s, before = time.monotonic(), sent_bytes(host)
@@ -185,11 +191,12 @@ def test_limit_is_for_the_data_of_all_disks_together(cluster):
         pool="default",
         bandwidth_mib_s=25,
     )
-    assert seen[-1][1] > 200 * MIB
+    assert 200 * MIB < seen[-1][1] < (200 + FILLED_MIB + 64) * MIB
     assert max(sent - 25 * MIB * seconds for seconds, sent in seen) < 2 * HEAD_START_BYTES + 8 * MIB
     node("vm", "stop", vm, "--force")
     for number in (1, 2):
         qemu_io(cluster, vm, number, "read -P 7 1G 100M")
+        qemu_io(cluster, vm, number, "read -P 0 900M 124M")
 
 
 def test_guest_stays_whole_when_a_migration_over_several_connections_is_cancelled_or_loses_one(cluster):

@@ -65,6 +65,9 @@ _PARALLEL_MEMORY_KIB: Final = 1024 * 1024  # less is copied before further conne
 # Copying many terabytes over a slow network takes days. A user can cancel it.
 _MAX_DURATION_S: Final = 30 * 86_400
 _COPIES_INTERVAL_S: Final = 0.5
+# The Python binding lacks this name if it was built with an older libvirt, as that of the package is.
+_DETECT_ZEROES_PARAMETER: Final = "migrate_disks_detect_zeroes"
+_DETECT_ZEROES_LIBVIRT: Final = 10_009_000
 
 
 class LibvirtMigrations:
@@ -233,6 +236,8 @@ def _send(connection: Any, spec: MigrationSpec, carriers: Carriers | None) -> No
     if disks := _disks_to_copy(definition, spec):
         parameters[libvirt.VIR_MIGRATE_PARAM_DISKS_URI] = f"unix://{_socket_path(spec.vm, 'disks')}"
         parameters[libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS] = disks  # libvirt refuses one that is ejected meanwhile
+        if connection.getLibVersion() >= _DETECT_ZEROES_LIBVIRT and (devices := _devices_to_copy(definition, spec)):
+            parameters[_DETECT_ZEROES_PARAMETER] = devices
         copies_all = any(_loses_image(old, new) for old, new in spec.disks.items())
         flags |= libvirt.VIR_MIGRATE_NON_SHARED_DISK if copies_all else libvirt.VIR_MIGRATE_NON_SHARED_INC
     if not disks or shared(disk.path for disk in parse_domain(definition).disks):
@@ -273,6 +278,12 @@ def _loses_image(old: str, new: str) -> bool:
 def _disks_to_copy(definition: str, spec: MigrationSpec) -> list[str]:
     """The target names of the disks to copy. The target already has the cloud-init seed and replicated disks."""
     return [disk.target for disk in parse_domain(definition).disks if disk.path in spec.disks]
+
+
+def _devices_to_copy(definition: str, spec: MigrationSpec) -> list[str]:
+    """The target names of the block devices to copy. QEMU finds their empty parts only by reading them."""
+    disks = (disk for disk in parse_domain(definition).disks if disk.path in spec.disks)
+    return [disk.target for disk in disks if isinstance(source_of(disk.path), Device)]
 
 
 def target_xml(definition: str, spec: MigrationSpec) -> str:

@@ -1,5 +1,7 @@
 """A real guest stays paused when it migrates, and when its disks move."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.support.lab.cluster import LabCluster
@@ -45,3 +47,18 @@ def test_paused_guest_moves_there_and_back_and_continues() -> None:
             node("vm", "snapshot", "rm", "web", "--name", "one", "--yes")
         node("vm", "resume", "web")
         assert web.run("cat /in-memory") == "kept"
+        _check_that_libvirt_resumes_no_guest_that_it_sends(lab, web)
+
+
+def _check_that_libvirt_resumes_no_guest_that_it_sends(lab: LabCluster, web: Guest) -> None:
+    """Otherwise a late step of the source could let the guest write beside its copy on the target."""
+    node, source = lab.nodes["h1"], lab.hosts["h1"]
+    vm = node("vm", "show", "web")["id"]
+    node("vm", "pause", "web")
+    with ThreadPoolExecutor(1) as pool:
+        moving = pool.submit(node, "vm", "migrate", "web", "--node", "h2", "--bandwidth", "20MiB/s", timeout=300)
+        wait_until(lambda: "Outgoing" in source.run("virsh", "domjobinfo", vm).stdout, 60, "the copy to begin")
+        assert source.run("virsh", "resume", vm, check=False).returncode
+        moving.result()
+    node("vm", "resume", "web")
+    assert web.run("cat /in-memory") == "kept"

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -133,6 +134,7 @@ class FakeDomains:
         self.guests = GuestStates(state)
         self.backup_jobs = BackupJobs(state)
         self.shared_pools = FakeSharedPools(state)
+        self._leaving: set[str] = set()
 
     async def observe(self, only: Collection[str] | None = None) -> tuple[ObservedDomain, ...]:
         """See ``Domains``."""
@@ -240,6 +242,8 @@ class FakeDomains:
             if record.power is PowerState.PAUSED:
                 if vm in self._state.section("copies"):
                     raise still_copying(record.defined.name)
+                if vm in self._leaving:
+                    raise HostError("libvirt-refused", "Timed out during operation: cannot acquire state change lock")
                 if record.needs_reset:
                     detail = "unable to execute QEMU command 'cont': Resetting the Virtual Machine is required"
                     raise HostError("libvirt-refused", detail)
@@ -363,6 +367,15 @@ class FakeDomains:
             await asyncio.sleep(_POLL_S)
 
     # For the driver ``Migrations``:
+
+    @contextlib.contextmanager
+    def migrating(self, vm: str) -> Iterator[None]:
+        """Resume no guest of this VM during the block. libvirt allows no such change while it sends a guest."""
+        self._leaving.add(vm)
+        try:
+            yield
+        finally:
+            self._leaving.discard(vm)
 
     def end_warm_standby(self, vm: str) -> None:
         """End the warm standby of a VM, if it has one."""

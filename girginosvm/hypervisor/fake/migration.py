@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.guests.pauses import INTERNAL_ERROR
+from girginosvm.core.guests.pauses import INTERNAL_ERROR, IO_ERROR
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
@@ -82,7 +82,8 @@ class FakeMigrations:
     async def send(self, spec: MigrationSpec) -> None:
         """See ``Migrations``."""
         cancelled = HostError("libvirt-refused", f"migrating {spec.vm}: the migration was cancelled")
-        await self._run(spec.vm, partial(self._send, spec), cancelled)
+        with self._domains.migrating(spec.vm):
+            await self._run(spec.vm, partial(self._send, spec), cancelled)
 
     async def send_stopped(
         self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
@@ -162,10 +163,13 @@ class FakeMigrations:
         if domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED):
             raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
         self._domains.backup_jobs.require_no_job(spec.vm)
-        if domain.reason == "ioerror":
-            raise HostError("libvirt-refused", f"migrating {spec.vm}: failed due to I/O error")
+        self._refuse_guest_with_io_error(spec.vm)
         require_attached_disks(domain.name, self._domains.used_disks(spec.vm, generation=spec.generation), spec.disks)
         return domain
+
+    def _refuse_guest_with_io_error(self, vm: str) -> None:
+        if self._state.section("domains").get(vm, {}).get("reason") == IO_ERROR:
+            raise HostError("libvirt-refused", f"migrating {vm}: failed due to I/O error")
 
     async def _send(self, spec: MigrationSpec) -> None:
         await self._guest_to_send(spec)

@@ -143,7 +143,9 @@ class SimulatedMigrations(FakeMigrations):
             if not self._state.section("domains").get(spec.vm):  # it was removed after a takeover
                 raise HostError("domain-off", "the VM is not running")
 
+        self._refuse_guest_with_io_error(spec.vm)
         await transfer("copy")
+        self._refuse_guest_with_io_error(spec.vm)
         if not target.knows_migration(spec.vm):
             raise HostError("libvirt-refused", "the target no longer listens")
         domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)

@@ -81,6 +81,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     vds_disk_io: Literal["auto", "io_uring", "native"] = "auto"
     net_vhost: bool = True
     net_rx_queue_size: Literal["256", "512", "1024"] = "1024"
+    # Disks on Ceph and thin LVM keep a snapshot between backups, so that these read only what has changed.
+    backup_snapshots: bool = True
     # This node keeps a paused QEMU for each protected VM that it would take over.
     ha_warm_standby: bool = True
     # Seconds that guests get when the host shuts down. systemd itself ends a shutdown after 30 minutes.

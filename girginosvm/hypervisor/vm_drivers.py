@@ -128,7 +128,15 @@ class DiskExports(Protocol):
 
         If it was intact and has ``succeeded``, the host keeps tracking the changes since this backup, and otherwise
         those since the previous one. If that is not the next ``previous_backup``, the next backup reads everything.
-        With ``keeps_changes`` the tracking of qcow2 files outlasts a shutdown, the next start and a live migration."""
+        With ``keeps_changes`` the tracking of qcow2 files outlasts a shutdown, the next start and a live migration.
+        That of ``snapshot_disks`` lasts until ``trim_snapshots`` ends it."""
+        ...
+
+    async def trim_snapshots(self, pool: str, wanted: Mapping[str, frozenset[str]]) -> bool:
+        """Delete the snapshots that exports have made in a pool, except the newest for each wanted destination.
+
+        ``wanted`` has those for each disk of this node there, by its path. A pool that is too full keeps none. Returns
+        whether any stay; the caller then repeats this, since they grow. Raises HostError."""
         ...
 
     async def observe(self) -> tuple[ObservedExport, ...]:

@@ -43,7 +43,7 @@ reprotection_hold start_order vm_handover vm_leftover vm_migration vm_migration_
 FACTS = """
 access_grant alert alert_channel alert_delivery alert_delivery_content alert_limit alert_log alert_rule
 availability_change availability_gap availability_interval backfill backup_key backup_key_hold backup_key_rule
-backup_roster
+backup_full_read backup_roster
 backup_place backup_report backup_use backup_wish balance_policy batch_result ca cable center center_acme
 center_certificate center_challenge checklist_dismissal cluster_key cluster_restore comparison comparison_content
 comparison_report customer customer_end_check default_quota destination device device_check device_mapping device_use

@@ -2,7 +2,7 @@
 some of them.
 
 The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move`,
-`copy`, `transfer`, `failover`, `ceph`, `san`, `warm`, `backup`, `update` and `hosts` start real VMs.
+`copy`, `transfer`, `failover`, `ceph`, `san`, `warm`, `backup`, `changes`, `update` and `hosts` start real VMs.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from pathlib import Path
 
 from tests.benchmarks import (
     alert_rules,
+    backup_from_storage,
     backup_history,
     balance,
     center_backup,
@@ -101,6 +102,7 @@ BENCHMARKS = {
     "copy": "live migrations of 4 GiB, beside virsh migrate: processor time; a guest that keeps changing its memory",
     "transfer": "a stopped VM's move, beside qemu-img convert; bytes on the link for a VM with snapshots",
     "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs; a frozen guest",
+    "changes": "a backup on Ceph and on thin LVM after a restart of the guest, beside restic",
     "history": "a backup, its copy and a scan after 100 and after 1,000 backups of one VM",
     "events": "the newest events and operations with ten times the history; a change beside 50 streams of teams",
     "import": "a disk file, beside qemu-img convert; the last pass over SSH; a real guest, beside guestfish",
@@ -146,6 +148,7 @@ _WITHOUT_FOLDER = (
     ("warm", warm_standby),
     ("firewall", firewall),
     ("backup", vm_backup),
+    ("changes", backup_from_storage),
     ("backup", center_backup),
     ("backup", frozen_guest),
     ("import", import_file),

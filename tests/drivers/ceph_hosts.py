@@ -11,14 +11,17 @@ import pytest
 
 from girginosvm.core.errors import HostError, NoQuorum
 from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.storage.shared import CephSettings, SharedPoolSpec
 from girginosvm.core.storage.sources import Rbd
 from girginosvm.hypervisor.fake.host import FakeHost
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.host import LibvirtHost
 from girginosvm.hypervisor.shared_storage.ceph import librbd
 from girginosvm.hypervisor.shared_storage.driver import HostSharedPools
 from girginosvm.hypervisor.storage.volumes import HostVolumes
+from tests.support.backed_up_disk import BackedUpDisk
 from tests.support.lab.ceph import Ceph
 
 POOL, SIZE = "rbd:ceph", 16 * MIB
@@ -83,3 +86,27 @@ def image_file(directory: Path, data: bytes) -> dict[str, str]:
     raw.write_bytes(data.ljust(MIB, b"\0"))
     subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", "qcow2", raw, image], check=True)
     return {"base": str(image), "base_format": "qcow2"}
+
+
+class CephDisk(BackedUpDisk):
+    def __init__(self, drivers: LibvirtHost, ceph: Ceph, folder: Path) -> None:
+        super().__init__(drivers, POOL, folder)
+        self._ceph = ceph
+
+    def opened(self, *, is_writable: bool = False):
+        return librbd.opened(self._ceph.admin, Rbd(self.path).image, is_writable=is_writable)
+
+    async def snapshots(self) -> list[str]:
+        with contextlib.suppress(FileNotFoundError), self.opened() as image:
+            return [name for name in image.snapshots() if "backup" in name]
+        return []
+
+    async def delete_by_hand(self, snapshot: str) -> None:
+        with self.opened(is_writable=True) as image:
+            image.call("rbd_snap_remove", snapshot)
+
+    async def save_state(self, name: str) -> None:
+        await self.drivers.snapshots.create(SnapshotSpec(vm=self.vm, id=name, disks=(self.spec,)))
+
+    async def revert(self, name: str) -> None:
+        await self.drivers._shared.rbd.revert(self.path, name)

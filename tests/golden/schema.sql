@@ -82,6 +82,7 @@ CREATE TABLE backup_copy (
 CREATE INDEX backup_copy_node ON backup_copy (node, created_index);
 CREATE INDEX backup_copy_repository ON backup_copy (repository);
 CREATE INDEX backup_copy_vm ON backup_copy (vm);
+CREATE TABLE backup_full_read (backup TEXT PRIMARY KEY, reason TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_key (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, sealed_text TEXT NOT NULL, is_current INTEGER NOT NULL,
   origin TEXT NOT NULL, created_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL
@@ -2010,6 +2011,9 @@ END;
 CREATE TRIGGER deleted_vm_lost_backup AFTER DELETE ON vm_backup BEGIN DELETE FROM deleted_vm WHERE vm = old.vm AND NOT was_suspended
   AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = old.vm)
   AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE vm = old.vm); END;
+CREATE TRIGGER full_read_unlisted AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM backup_full_read WHERE backup = old.id;
+END;
 CREATE TRIGGER place_unlisted AFTER DELETE ON vm_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE id = old.id);
 END;

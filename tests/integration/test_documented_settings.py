@@ -75,6 +75,7 @@ def samples(root: Path) -> Values:
         "vds_disk_io": "native",
         "net_vhost": False,
         "ha_warm_standby": False,
+        "backup_snapshots": False,
         "max_connections": 1000,
         "net_rx_queue_size": "512",
         "journal_segment_bytes": 65_536,

@@ -9,7 +9,7 @@ from tests.support.feature_engine import Engine
 USAGE = {"usage_interval", "traffic"}
 # These go with the events, by the same retention. A result is kept for a day, so that its request can be repeated.
 HISTORY = {"event", "event_owner", "operation", "operation_key", "batch_result", "lease_history", "request"}
-DELETED_BACKUPS = {"deleted_backup", "backup_place"}  # until their delay has passed
+DELETED_BACKUPS = {"deleted_backup", "backup_place", "backup_full_read"}  # until their delay has passed
 # These keep the random ID of a deleted VM for good, like the records at the destinations, and nothing else of it.
 _DELETION_RECORDS = ("vm_fate", "vm_record")
 _OWN = "project IN (SELECT name FROM project WHERE customer = ?1)"

@@ -57,7 +57,8 @@ def record_vm_backups(log: LogRecorder) -> None:
         consistency="frozen",
         spec=load_spec(log.engine.reader, get_vm(log.engine.reader, vm)),
     )
-    log.run(ReportVmBackup(**run, result=backup, freeze_problem="the guest has refused"))
+    reasons = {"freeze_problem": "the guest has refused", "full_read_reason": "the size of the disk has changed"}
+    log.run(ReportVmBackup(**run, result=backup, **reasons))
     log.run(ChangeDisk(vm=vm, number=0, backup=True))
     log.expect_refusal("disk-unsupported", ChangeDisk(vm=vm, number=0, backup=False))
     record_backup_checks(log, backup.id)

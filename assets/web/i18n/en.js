@@ -2385,6 +2385,7 @@ export default {
   "backup.policy": "Policy",
   "backup.consistency": "Consistency",
   "backup.read": "Read",
+  "backup.full-read": "Why all was read",
   "backup.sent": "Sent",
   "backup.verification": "Verification",
   "backup.last": "Last backup",

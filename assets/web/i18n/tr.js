@@ -2385,6 +2385,7 @@ export default {
   "backup.policy": "Politika",
   "backup.consistency": "Tutarlılık",
   "backup.read": "Okunan",
+  "backup.full-read": "Tümünün okunma nedeni",
   "backup.sent": "Gönderilen",
   "backup.verification": "Doğrulama",
   "backup.last": "Son yedek",

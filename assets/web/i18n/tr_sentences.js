@@ -1,6 +1,25 @@
 // Turkish: causes that reach the page as English sentences without a code, by their template. Placeholders are numbered
 // in the order of the English text. One whose value is English itself may be left out.
 export default {
+  // Why a backup has read all data.
+  "the repository has no earlier backup to build on": "depoda temel alınacak önceki bir yedek yok",
+  "the node has no list of the changes since the previous backup": "düğümde önceki yedekten bu yana yapılan değişikliklerin listesi yok",
+  "the disk is replicated, and its VM has not run in one QEMU since the previous backup": "disk replike ediliyor ve VM önceki yedekten bu yana aynı QEMU içinde çalışmadı",
+  "the previous backup is incomplete at the destination, or contradicts the list of changes": "önceki yedek hedefte eksik veya değişiklik listesiyle çelişiyor",
+  "the size of the disk has changed": "diskin boyutu değişti",
+  "the pool is too full to keep a snapshot between backups": "havuz, yedekler arasında anlık görüntü tutamayacak kadar dolu",
+  "the storage has no snapshot from the previous backup": "depolamada önceki yedeğe ait anlık görüntü yok",
+  "the storage has made no snapshot: {1}": "depolama anlık görüntü oluşturmadı: {1}",
+  "the storage has not compared its snapshots: {1}": "depolama anlık görüntülerini karşılaştırmadı: {1}",
+  "another program holds the metadata snapshot of the thin pool": "thin havuzun meta veri anlık görüntüsünü başka bir program tutuyor",
+  "another program has released the metadata snapshot of the thin pool": "thin havuzun meta veri anlık görüntüsünü başka bir program bıraktı",
+  "dmsetup has failed: {1}": "dmsetup başarısız oldu: {1}",
+  "thin_delta has failed: {1}": "thin_delta başarısız oldu: {1}",
+  "the thin pool has failed: {1}": "thin havuz arızalandı: {1}",
+  "{1} is not in a thin pool": "{1} bir thin havuzda değil",
+  "thin_delta is older than 1.0.6": "thin_delta 1.0.6 sürümünden eski",
+  "the Ceph image lacks the feature exclusive-lock": "Ceph imajında exclusive-lock özelliği yok",
+  "the disk was resized between them": "disk bu ikisi arasında yeniden boyutlandırıldı",
   // Errors of drivers.
   "--insecure accepts the image and marks it as unsigned": "--insecure imajı kabul eder ve imzasız olarak işaretler",
   "the host is in FIPS mode, which has no WireGuard": "sunucu FIPS modunda; bu modda WireGuard yoktur",

@@ -26,6 +26,7 @@ class ExportSpec(msgspec.Struct, frozen=True, kw_only=True):
     the backup at this destination from which the unchanged chunks are taken; without one, everything is read.
     ``scratch_directory`` is a directory pool, where QEMU saves what the guest overwrites during the export. With
     ``keeps_changes`` the host tracks the changes since this backup beyond the end of QEMU, where it can prove them.
+    ``snapshot_disks`` names the disks on Ceph or thin LVM whose storage keeps a snapshot for that.
 
     ``backup`` and ``previous_backup`` each name one content of the disks, so two attempts never have the same name.
     """
@@ -37,12 +38,13 @@ class ExportSpec(msgspec.Struct, frozen=True, kw_only=True):
     disks: dict[str, DiskSpec]
     scratch_directory: str
     keeps_changes: bool = False
+    snapshot_disks: tuple[str, ...] = ()
 
 
 class NbdExport(msgspec.Struct, frozen=True, kw_only=True, tag="nbd"):
     """An export of an NBD server on a Unix socket. ``bitmap`` names the dirty bitmap that it offers, if any.
 
-    ``changed`` has offset and length of each change of a disk that no QEMU has open, if the host knows them."""
+    ``changed`` has offset and length of each change, if the host has a list of them. That goes before a bitmap."""
 
     socket: str
     name: str
@@ -58,11 +60,14 @@ class FileExport(msgspec.Struct, frozen=True, kw_only=True, tag="file"):
 
 
 class ExportedDisk(msgspec.Struct, frozen=True, kw_only=True):
-    """A disk that a worker can read with ``hypervisor.backup.reader.open_disk``."""
+    """A disk that a worker can read with ``hypervisor.backup.reader.open_disk``.
+
+    ``snapshot_problem`` says why its storage does not tell its changes, although it was asked."""
 
     name: str
     size_bytes: int
     source: NbdExport | FileExport
+    snapshot_problem: str = ""
 
     @property
     def is_incremental(self) -> bool:

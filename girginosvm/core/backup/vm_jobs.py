@@ -15,6 +15,7 @@ class WrittenBackup(msgspec.Struct, frozen=True):
 
     ``snapshots``: all that the repository has now, if that is known. ``has_met_loss``: it lacked the parent or chunks.
     The snapshots that still lack data afterwards are ``incomplete``. ``later``: see ``CopyBackup``.
+    ``has_read_all``: of at least one disk.
     """
 
     snapshot: str
@@ -24,6 +25,7 @@ class WrittenBackup(msgspec.Struct, frozen=True):
     has_met_loss: bool = False
     incomplete: tuple[str, ...] = ()
     later: tuple[WrittenBackup, ...] = ()
+    has_read_all: bool = False
 
 
 class WriteBackup(Job[WrittenBackup], frozen=True, kw_only=True):

@@ -25,6 +25,7 @@ class StorageKind(msgspec.Struct, frozen=True, kw_only=True):
     is_thin: bool  # a disk takes only the space of its data, so a full pool stops guests
     holds_files: bool  # it is a directory, which can also take saved memory and the scratch files of backups
     has_linked_clones: bool
+    compares_snapshots: bool = False  # it tells where two snapshots of a disk differ, which backups use
     # What keeps the former node of a VM from writing: Ceph refuses its recorded clients, QEMU has a file lock, or the
     # array refuses the whole host.
     fence: Literal["blocklist", "lock", "reservation", "none"] = "none"
@@ -39,8 +40,11 @@ LVM_THIN: Final = StorageKind(
     is_thin=True,
     holds_files=False,
     has_linked_clones=False,
+    compares_snapshots=True,
 )
-LVM: Final = msgspec.structs.replace(LVM_THIN, name="lvm", paths="/dev/*", snapshots="none", is_thin=False)
+LVM: Final = msgspec.structs.replace(
+    LVM_THIN, name="lvm", paths="/dev/*", snapshots="none", is_thin=False, compares_snapshots=False
+)
 LUN: Final = msgspec.structs.replace(LVM, name="lun", paths=f"{LUN_PREFIX}*", reach="cluster", fence="reservation")
 DIRECTORY: Final = StorageKind(
     name="directory",
@@ -62,6 +66,7 @@ RBD: Final = StorageKind(
     is_thin=True,
     holds_files=False,
     has_linked_clones=True,
+    compares_snapshots=True,
     fence="blocklist",
 )
 # The first kind whose pattern matches a path has it.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -13,6 +13,7 @@ from typing import Any, Final
 import libvirt
 import msgspec
 
+from girginosvm.core.backup.disks import ByteRange
 from girginosvm.core.backup.exports import (
     Export,
     ExportedDisk,
@@ -32,6 +33,8 @@ from girginosvm.hypervisor.backup.disk_server import DiskServer
 from girginosvm.hypervisor.backup.export_files import ExportFiles
 from girginosvm.hypervisor.backup.freezing import FREEZE_TIMEOUT_S, Freezer
 from girginosvm.hypervisor.backup.nbd import load_library
+from girginosvm.hypervisor.backup.reader import open_disk
+from girginosvm.hypervisor.backup.snapshots.keeper import SnapshotKeeper, TakenSnapshot
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
 from girginosvm.hypervisor.libvirt.managed_domains import find_running
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
@@ -59,9 +62,14 @@ class LibvirtDiskExports:
     """The interface ``DiskExports``. ``directory`` is ours, and is empty after a boot."""
 
     def __init__(
-        self, connection: LibvirtConnection, directory: Path, carriers: Carriers, gate: WriteGate | None = None
+        self,
+        connection: LibvirtConnection,
+        directory: Path,
+        carriers: Carriers,
+        snapshots: SnapshotKeeper,
+        gate: WriteGate | None = None,
     ) -> None:
-        self._connection, self._carriers = connection, carriers
+        self._connection, self._carriers, self._snapshots = connection, carriers, snapshots
         self._gate = gate or WriteGate(connection)
         self._collecting: set[asyncio.Task[None]] = set()
         self._files = ExportFiles(directory)
@@ -104,6 +112,10 @@ class LibvirtDiskExports:
             finally:
                 self._thaw_when_idle(vm)
 
+    async def trim_snapshots(self, pool: str, wanted: Mapping[str, frozenset[str]]) -> bool:
+        """See ``DiskExports``."""
+        return await self._snapshots.trim(pool, wanted)
+
     async def observe(self) -> tuple[ObservedExport, ...]:
         """See ``DiskExports``."""
         for vm in self._freezer.marked_vms():
@@ -141,9 +153,16 @@ class LibvirtDiskExports:
     async def _begin(self, spec: ExportSpec) -> Export:
         self._files.create(spec)
         active = self._active[spec.vm] = _Active()
-        export = await self._call(spec.vm, "beginning a backup", partial(self._begin_in_guest, spec=spec))
+        taken: dict[str, TakenSnapshot] = {}
+        if spec.snapshot_disks:  # before the moment: a comparison can take long, and nobody watches the scratch files
+            recording = await self._call(spec.vm, "beginning a backup", partial(self._record_in_guest, spec=spec))
+            taken = await self._take_snapshots(spec, recording)
+        export, gaps = await self._call(spec.vm, "beginning a backup", partial(self._begin_in_guest, spec=spec))
         disks = {disk.name: disk for disk in export.disks}
         active.scratch_files = [guest_export.scratch_file(spec, name) for name in disks]
+        for name in taken.keys() & gaps.keys():
+            if (gap := await asyncio.to_thread(_read_changes, gaps[name])) is not None:
+                disks[name] = self._snapshots.with_changes(spec, disks[name], taken[name], gap)
         await self._gate.open(disk.path for name, disk in spec.disks.items() if name not in disks)
         if spec.vm in self._starting and not disks:
             raise export_ended()
@@ -152,13 +171,20 @@ class LibvirtDiskExports:
             for name, disk in spec.disks.items()
             if name not in disks
         ]
-        for server in active.servers:
-            disk = await server.wait_until_ready()
-            disks[disk.name] = disk
+        served = {disk.name: disk for disk in [await server.wait_until_ready() for server in active.servers]}
+        for name, snapshot in (await self._take_snapshots(spec, served)).items():  # nothing writes to these
+            served[name] = self._snapshots.with_changes(spec, served[name], snapshot, ())
+        disks |= served
         if spec.keeps_changes and not active.scratch_files:
             await self._use_lists(spec, active, disks)
         active.is_complete = True
         return msgspec.structs.replace(export, disks=tuple(disks[name] for name in spec.disks))
+
+    async def _take_snapshots(self, spec: ExportSpec, disks: Iterable[str]) -> dict[str, TakenSnapshot]:
+        names = [name for name in disks if name in spec.snapshot_disks]
+        async with asyncio.TaskGroup() as group:
+            tasks = {name: group.create_task(self._snapshots.take(spec, name)) for name in names}
+        return {name: task.result() for name, task in tasks.items()}
 
     async def _use_lists(self, spec: ExportSpec, active: _Active, disks: dict[str, ExportedDisk]) -> None:
         """Give the disks of a stopped VM their changes. The stamps are taken before anything is read."""
@@ -181,6 +207,7 @@ class LibvirtDiskExports:
         if in_guest or not active.is_complete:
             work = partial(self._finish_in_guest, spec=spec, disk_count=in_guest, succeeded=succeeded and is_served)
             is_served = await self._call(vm, "ending a backup", work) and is_served
+        await self._snapshots.finish(vm, spec.destination, succeeded=succeeded and is_served)
         if succeeded and is_served and active.next_lists:
             await asyncio.to_thread(self._carriers.lists.keep, vm, active.next_lists)
         self._files.remove(vm)
@@ -206,15 +233,21 @@ class LibvirtDiskExports:
 
     # These run in threads of the connection.
 
-    def _begin_in_guest(self, connection: Any, spec: ExportSpec) -> Export:
+    def _record_in_guest(self, connection: Any, spec: ExportSpec) -> list[str]:
+        """Let QEMU record all writes from now on, and return the disks that it has open."""
+        domain = find_running(connection, spec.vm)
+        return [] if domain is None else [disk.name for disk in guest_export.add_bitmaps(domain, spec)]
+
+    def _begin_in_guest(self, connection: Any, spec: ExportSpec) -> tuple[Export, dict[str, ExportedDisk]]:
+        """Also return what has the gap of each disk with a snapshot, unless QEMU was replaced since that was made."""
         domain = find_running(connection, spec.vm)
         if domain is None:
-            return _WITHOUT_GUEST
+            return _WITHOUT_GUEST, {}
         if spec.keeps_changes:
             self._carriers.take_arrivals(domain)
         disks = guest_export.add_bitmaps(domain, spec)
         if not disks:
-            return _WITHOUT_GUEST
+            return _WITHOUT_GUEST, {}
         _delete_scratch_files(spec)
         socket = self._files.new_socket(spec.vm)
         _, group = file_ownership.detect_qemu_user(connection.getCapabilities())
@@ -224,12 +257,15 @@ class LibvirtDiskExports:
                 domain.backupBegin(guest_export.job_xml(disks, socket), None, 0)
 
         frozen_ms, freeze_problem = self._freezer.run_frozen(domain, begin_job)
-        return Export(
+        recorded = [disk for disk in disks if disk.name in spec.snapshot_disks and disk.was_recording]
+        gaps = {disk.name: guest_export.export_gap(domain, disk, socket) for disk in recorded}
+        export = Export(
             disks=tuple(guest_export.export_disk(domain, disk, socket) for disk in disks),
             consistency="frozen" if frozen_ms else "crash",
             frozen_ms=frozen_ms,
             freeze_problem=freeze_problem,
         )
+        return export, gaps
 
     def _finish_in_guest(self, connection: Any, spec: ExportSpec, disk_count: int, *, succeeded: bool) -> bool:
         """Return whether the job was intact."""
@@ -249,6 +285,11 @@ class LibvirtDiskExports:
                 self._carriers.renew(domain)
         _delete_scratch_files(spec)
         return is_intact
+
+
+def _read_changes(disk: ExportedDisk) -> Iterable[ByteRange] | None:
+    with open_disk(disk) as source:
+        return source.changed_ranges()
 
 
 async def _stop_servers(active: _Active) -> None:

@@ -36,6 +36,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.qemu_monitor import block_nodes, has_backup_job, job_socket, monitor, path_of
 
 _CHANGES: Final = "girginosvm-changes"  # the copy of a bitmap that is exported
+_GAP: Final = "girginosvm-gap"  # the same for the bitmap of this backup
 _ABORT_TIMEOUT_S: Final = 60
 _FIRST_POLL_S: Final = 0.005
 _LONGEST_POLL_S: Final = 0.1
@@ -43,7 +44,9 @@ _WORKING: Final = ("running", "paused")  # QEMU pauses its jobs briefly, and the
 
 
 class OpenDisk(msgspec.Struct, frozen=True, kw_only=True):
-    """A disk that QEMU has open in the block ``node``. ``previous_bitmap`` is empty if everything has to be read."""
+    """A disk that QEMU has open in the block ``node``. ``previous_bitmap`` is empty if everything has to be read.
+
+    ``bitmap`` is that of this backup. ``was_recording``: this QEMU had it from an earlier call."""
 
     name: str
     target: str
@@ -51,6 +54,8 @@ class OpenDisk(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int
     scratch_file: Path
     previous_bitmap: str
+    bitmap: str
+    was_recording: bool
 
 
 def scratch_file(spec: ExportSpec, name: str) -> Path:
@@ -86,6 +91,8 @@ def add_bitmaps(domain: Any, spec: ExportSpec) -> list[OpenDisk]:
                 size_bytes=size_bytes,
                 scratch_file=scratch_file(spec, name),
                 previous_bitmap=previous if is_usable else "",
+                bitmap=own,
+                was_recording=own in bitmaps,
             )
         )
     return disks
@@ -107,12 +114,19 @@ def export_disk(domain: Any, disk: OpenDisk, socket: Path) -> ExportedDisk:
     source = NbdExport(socket=str(socket), name=disk.name)
     if disk.previous_bitmap:
         source = NbdExport(socket=str(socket), name=f"{disk.name}+changes", bitmap=_CHANGES)
-        _export_changes(domain, disk, source.name)
+        _export_bitmap(domain, disk, disk.previous_bitmap, source)
     return ExportedDisk(name=disk.name, size_bytes=disk.size_bytes, source=source)
 
 
-def _export_changes(domain: Any, disk: OpenDisk, export: str) -> None:
-    """Export the scratch file again, with a copy of the previous bitmap, since QEMU exports none that records.
+def export_gap(domain: Any, disk: OpenDisk, socket: Path) -> ExportedDisk:
+    """Return a disk of a job that has begun, whose changes are all writes since the bitmap of this backup was added."""
+    source = NbdExport(socket=str(socket), name=f"{disk.name}+gap", bitmap=_GAP)
+    _export_bitmap(domain, disk, disk.bitmap, source)
+    return ExportedDisk(name=disk.name, size_bytes=disk.size_bytes, source=source)
+
+
+def _export_bitmap(domain: Any, disk: OpenDisk, bitmap: str, export: NbdExport) -> None:
+    """Export the scratch file again, with a copy of a bitmap, since QEMU exports none that records.
 
     The copy is made after the moment of the backup, so it misses nothing. It ends with the node of the scratch file."""
     node = next(
@@ -120,12 +134,10 @@ def _export_changes(domain: Any, disk: OpenDisk, export: str) -> None:
         for node in monitor(domain, "query-named-block-nodes", flat=True)
         if node["drv"] == "qcow2" and path_of(node["file"]) == str(disk.scratch_file)
     )
-    previous = {"node": disk.node, "name": disk.previous_bitmap}
-    monitor(
-        domain, "block-dirty-bitmap-add", node=node, name=_CHANGES, granularity=BITMAP_GRANULARITY_BYTES, disabled=True
-    )
-    monitor(domain, "block-dirty-bitmap-merge", node=node, target=_CHANGES, bitmaps=[previous])
-    arguments = {"type": "nbd", "id": f"girginosvm-{node}", "node-name": node, "name": export, "bitmaps": [_CHANGES]}
+    copy = export.bitmap
+    monitor(domain, "block-dirty-bitmap-add", node=node, name=copy, granularity=BITMAP_GRANULARITY_BYTES, disabled=True)
+    monitor(domain, "block-dirty-bitmap-merge", node=node, target=copy, bitmaps=[{"node": disk.node, "name": bitmap}])
+    arguments = {"type": "nbd", "id": f"{copy}-{node}", "node-name": node, "name": export.name, "bitmaps": [copy]}
     monitor(domain, "block-export-add", **arguments)
 
 

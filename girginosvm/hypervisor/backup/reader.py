@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
-from girginosvm.core.backup.disks import ByteRange, DiskSource
+from girginosvm.core.backup.disks import ByteRange, DiskSource, joined
 from girginosvm.core.backup.exports import ExportedDisk, FileExport, NbdExport, unreadable_disk
 from girginosvm.hypervisor.backup.nbd import NbdConnection
 
@@ -38,18 +38,6 @@ def _reading(disk: ExportedDisk) -> Iterator[None]:
         raise unreadable_disk(disk.name, error.strerror) from error
 
 
-def _join(ranges: Iterable[ByteRange]) -> list[ByteRange]:
-    """Return ranges in order, with those that touch or overlap as one."""
-    joined: list[ByteRange] = []
-    for offset, length in sorted(ranges):
-        if joined and offset <= sum(joined[-1]):
-            start, present = joined[-1]
-            joined[-1] = (start, max(present, offset + length - start))
-        else:
-            joined.append((offset, length))
-    return joined
-
-
 class _NbdDisk:
     """The interface ``DiskSource`` for an export of QEMU or qemu-nbd."""
 
@@ -67,20 +55,20 @@ class _NbdDisk:
         with _reading(self._disk):
             if not self._connection.has_context(_ALLOCATION):
                 return [(0, self.size_bytes)]
-            return _join((*self._allocated(), *self._allocated()))
+            return joined((*self._allocated(), *self._allocated()))
 
     def _allocated(self) -> list[ByteRange]:
         extents = self._connection.extents(_ALLOCATION, 0, self.size_bytes)
-        return _join((offset, length) for offset, length, flags in extents if not flags & _READS_AS_ZEROS)
+        return joined((offset, length) for offset, length, flags in extents if not flags & _READS_AS_ZEROS)
 
     def changed_ranges(self) -> list[ByteRange] | None:
         if self._changed is not None:
-            return _join(self._changed)
+            return joined(self._changed)
         with _reading(self._disk):
             if not self._bitmap or not self._connection.has_context(self._bitmap):
                 return None
             extents = self._connection.extents(self._bitmap, 0, self.size_bytes)
-            return _join((offset, length) for offset, length, flags in extents if flags & _DIRTY)
+            return joined((offset, length) for offset, length, flags in extents if flags & _DIRTY)
 
     def read(self, offset: int, length: int) -> bytearray:
         with _reading(self._disk):
@@ -109,7 +97,7 @@ class _FileDisk:
 
     def changed_ranges(self) -> list[ByteRange] | None:
         with self._exported():
-            return None if self._export.changed is None else _join(self._export.changed)
+            return None if self._export.changed is None else joined(self._export.changed)
 
     def read(self, offset: int, length: int) -> bytes:
         with self._exported():

@@ -205,7 +205,7 @@ class FakeVolumes:
         if path in (holder := self._shared.holder_of(path)).section("saved_memory"):
             with holder.edit("saved_memory") as saved:
                 del saved[path]
-        for section in ("replica_data", "thin_volumes", "allocated", "bases", "overlays"):
+        for section in ("replica_data", "thin_volumes", "allocated", "bases", "overlays", "backup_snapshots"):
             if path in self._state.section(section):
                 with self._state.edit(section) as data:
                     data.pop(path, None)
@@ -234,6 +234,9 @@ class FakeVolumes:
             for snapshot, contents in list(snapshots.items()):
                 if contents.pop(path, None) is not None and not contents:
                     del snapshots[snapshot]
+        if path in self._state.section("backup_snapshots"):
+            with self._state.edit("backup_snapshots") as disks:
+                disks[path]["snapshots"] = {}
 
     async def backing_chain(self, path: str, disk_format: str = "qcow2") -> tuple[str, ...]:
         if disk_format != "qcow2":

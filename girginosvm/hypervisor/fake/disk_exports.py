@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
 
 from girginosvm.core.backup.exports import (
-    BITMAP_GRANULARITY_BYTES,
     Export,
     ExportConsistency,
     ExportedDisk,
@@ -22,6 +22,8 @@ from girginosvm.core.backup.exports import (
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.hypervisor.backup.snapshots.fake import FakeSnapshotStore, differences
+from girginosvm.hypervisor.backup.snapshots.keeper import SnapshotKeeper
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.fake.backup_jobs import ExportRecord
 from girginosvm.hypervisor.fake.domains import FakeDomains
@@ -40,11 +42,13 @@ class FakeDiskExports:
     def __init__(self, state: FakeHostState, domains: FakeDomains, replicas: FakeReplicas) -> None:
         self._state, self._domains, self._replicas = state, domains, replicas
         self._jobs = domains.backup_jobs
+        store = FakeSnapshotStore(state)
+        self._snapshots = SnapshotKeeper(lambda _path: store)
 
     async def begin(self, spec: ExportSpec) -> Export:
         """See ``DiskExports``."""
         await self._state.apply_faults("disk_exports.begin")
-        self._finish(spec.vm, succeeded=False)
+        await self._finish(spec.vm, succeeded=False)
         guest = self._domains.guest(spec.vm)
         wanted = tuple(spec.disks.values())
         if guest is not None:
@@ -84,9 +88,10 @@ class FakeDiskExports:
             if path in opened:
                 bitmaps = self._add_bitmap(spec, name, size_bytes, content)
             previous = spec.previous_backup and bitmap_name(spec.destination, spec.previous_backup, name, size_bytes)
-            changed = _differences(bitmaps[previous], content, size_bytes) if previous and previous in bitmaps else None
+            changed = differences(bitmaps[previous], content, size_bytes) if previous and previous in bitmaps else None
             source = FileExport(path=self._write_file(spec.vm, name, size_bytes, content), changed=changed)
             disks.append(ExportedDisk(name=name, size_bytes=size_bytes, source=source))
+        disks = [await self._with_snapshot(spec, disk, found[disk.name][1]) for disk in disks]
         consistency: ExportConsistency = "stopped"
         problem = ""
         if guest is not None and record.in_guest:
@@ -107,7 +112,12 @@ class FakeDiskExports:
     async def finish(self, vm: str, *, succeeded: bool) -> bool:
         """See ``DiskExports``."""
         await self._state.apply_faults("disk_exports.finish")
-        return self._finish(vm, succeeded=succeeded)
+        return await self._finish(vm, succeeded=succeeded)
+
+    async def trim_snapshots(self, pool: str, wanted: Mapping[str, frozenset[str]]) -> bool:
+        """See ``DiskExports``."""
+        await self._state.apply_faults("disk_exports.trim_snapshots")
+        return await self._snapshots.trim(pool, wanted)
 
     async def observe(self) -> tuple[ObservedExport, ...]:
         """See ``DiskExports``."""
@@ -115,7 +125,14 @@ class FakeDiskExports:
         records = (self._jobs.find(vm) for vm in sorted(self._state.section("exports")))
         return tuple(record.export for record in records if record)
 
-    def _finish(self, vm: str, *, succeeded: bool) -> bool:
+    async def _with_snapshot(self, spec: ExportSpec, disk: ExportedDisk, content: str) -> ExportedDisk:
+        if disk.name not in spec.snapshot_disks:
+            return disk
+        taken = await self._snapshots.take(spec, disk.name)
+        gap = differences(content, self._state.section("contents").get(spec.disks[disk.name].path, ""), disk.size_bytes)
+        return self._snapshots.with_changes(spec, disk, taken, gap)
+
+    async def _finish(self, vm: str, *, succeeded: bool) -> bool:
         record = self._jobs.find(vm)
         if record is None:
             return False
@@ -134,6 +151,7 @@ class FakeDiskExports:
         self._jobs.end_server(vm)
         with self._state.edit("exports") as exports:
             exports.pop(vm, None)
+        await self._snapshots.finish(vm, record.export.destination, succeeded=succeeded and record.is_intact)
         return record.is_intact
 
     def _read(self, vm: str, path: str, *, is_open: bool) -> tuple[int, str]:
@@ -164,12 +182,6 @@ class FakeDiskExports:
             file.write(content.encode())
             file.truncate(size_bytes)
         return str(path)
-
-
-def _differences(before: str, content: str, size_bytes: int) -> tuple[tuple[int, int], ...]:
-    old, new, step = before.encode(), content.encode(), BITMAP_GRANULARITY_BYTES
-    offsets = range(0, min(max(len(old), len(new)), size_bytes), step)
-    return tuple((at, min(step, size_bytes - at)) for at in offsets if old[at : at + step] != new[at : at + step])
 
 
 def _content_of_device(resource_content: str, device: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
@@ -14,6 +14,8 @@ from girginosvm.hypervisor.backup.carriers import QEMU_LOGS, Carriers
 from girginosvm.hypervisor.backup.change_lists import ChangeLists
 from girginosvm.hypervisor.backup.driver import LibvirtDiskExports
 from girginosvm.hypervisor.backup.overlays import LibvirtOverlays
+from girginosvm.hypervisor.backup.snapshots.host_stores import store_of
+from girginosvm.hypervisor.backup.snapshots.keeper import SnapshotKeeper
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.disks.driver import HostDisks
@@ -96,7 +98,8 @@ class LibvirtHost:
         self._clocks = GuestClocks(self._connection)
         self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
         carriers = Carriers(ChangeLists(runtime_dir / "changes"), qemu_logs)
-        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup", carriers, gate)
+        keeper = SnapshotKeeper(partial(store_of, Path(root), self._shared))
+        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup", carriers, keeper, gate)
         self._connection.lifecycle_handlers.append(self._exports.on_lifecycle)
         self.disk_exports: DiskExports = with_failpoints(self._exports, "disk_exports")
         self._overlays = LibvirtOverlays(self._connection, gate)

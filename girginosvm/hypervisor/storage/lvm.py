@@ -19,6 +19,9 @@ from girginosvm.hypervisor.process import run_checked
 
 TAG: Final = "girginosvm"
 INCOMPLETE_TAG: Final = "girginosvm-incomplete"
+# The snapshot that a disk keeps between backups has only this tag, so it is never taken for a disk.
+_BACKUP_TAG: Final = "girginosvm-backup"
+_BACKUP_INFIX: Final = "-backup-"
 # A change waits for others in the same volume group, also for one that asks an administrator to confirm it.
 _CHANGE_TIMEOUT_S: Final = 600
 # For the time limit of a copy. Slower disks are faulty.
@@ -30,7 +33,7 @@ _MAX_METADATA_PERCENT: Final = 90
 _GROUP_FIELDS: Final = "vg_uuid,vg_size,vg_free,vg_missing_pv_count"
 _VOLUME_FIELDS: Final = (
     "vg_name,lv_name,lv_uuid,lv_size,lv_tags,lv_layout,lv_role,lv_device_open,"
-    "pool_lv,data_percent,metadata_percent,zero"
+    "pool_lv,data_percent,metadata_percent,zero,thin_id,lv_permissions,vg_mda_size,vg_mda_free"
 )
 _locks: Final[WeakValueDictionary[str, asyncio.Lock]] = WeakValueDictionary()  # by volume group
 
@@ -50,6 +53,10 @@ class LogicalVolume(msgspec.Struct, frozen=True):
     data_percent: str
     metadata_percent: str
     zero: str
+    thin_id: str = ""
+    lv_permissions: str = ""
+    vg_mda_size: str = ""
+    vg_mda_free: str = ""
 
     @property
     def path(self) -> str:
@@ -60,6 +67,22 @@ class LogicalVolume(msgspec.Struct, frozen=True):
     def is_ours(self) -> bool:
         """Whether girginosvm has created it: it has the tag, and a name like ``<VM id>-<number>``."""
         return TAG in self.lv_tags.split(",") and is_uuid(self.lv_name[:36]) and self.lv_name[36:37] == "-"
+
+    @property
+    def backup_of(self) -> tuple[str, str] | None:
+        """For a snapshot that is kept between backups: the path of its disk, and its own name."""
+        disk, infix, name = self.path.rpartition(_BACKUP_INFIX)
+        return (disk, name) if infix and _BACKUP_TAG in self.lv_tags.split(",") else None
+
+    @property
+    def is_read_only(self) -> bool:
+        """Whether it could not be written to if it were active."""
+        return self.lv_permissions == "read-only"
+
+    @property
+    def group_metadata_percent(self) -> float:
+        """How full the description of its volume group is. The area for that has to hold two versions."""
+        return 100 - 200 * int(self.vg_mda_free) / int(self.vg_mda_size) if int(self.vg_mda_size or 0) else 0
 
     @property
     def is_incomplete(self) -> bool:
@@ -228,6 +251,12 @@ async def create_snapshot(path: str, origin: str) -> None:
     """Create a thin snapshot, which is complete at once. It is active, also after a boot."""
     options = ("--snapshot", "--setactivationskip", "n", "--addtag", TAG)
     await change("lvcreate", *options, "--name", lvm_names(path)[1], origin)
+
+
+async def create_backup_snapshot(path: str, name: str) -> None:
+    """Create a thin snapshot that is read-only, and that a boot does not activate."""
+    options = ("--snapshot", "--permission", "r", "--setactivationskip", "y", "--addtag", _BACKUP_TAG)
+    await change("lvcreate", *options, "--name", f"{lvm_names(path)[1]}{_BACKUP_INFIX}{name}", path)
 
 
 def require_ours(volume: LogicalVolume) -> None:

@@ -89,8 +89,15 @@ class LvmVolumes:
             self._building.discard(spec.path)
 
     async def remove(self, path: str) -> None:
-        """Delete the volume, if it exists. The blocks of a thin one are discarded, so that an SSD can reuse them."""
-        volume = await lvm.find_volume(path)
+        """Delete the volume, if it exists. The blocks of a thin one are discarded, so that an SSD can reuse them.
+
+        The snapshots that it keeps for backups go first, so that none is left after a crash."""
+        volumes = await lvm.list_volumes(lvm_names(path)[0])
+        for snapshot in volumes:
+            if snapshot.backup_of and snapshot.backup_of[0] == path:
+                with contextlib.suppress(HostError):  # the reconciler of these snapshots tries again
+                    await lvm.remove(snapshot)
+        volume = next((each for each in volumes if each.path == path), None)
         if volume is None:
             return
         lvm.require_ours(volume)

@@ -29,7 +29,7 @@ _READS = ("observe", "facts", "uses", "problem", "addresses", "sizes", "read_tpm
 _READS += ("shared_pools.probe", "read_notes", "shared_pools.clients", "is_locked", "guest_users")
 _READS += ("probe_isolated", "luns.find", "luns.gate", "active_volumes", "read_group", "read_reservation")
 _REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
-_REPEATED += ("networking.",)
+_REPEATED += ("networking.", "disk_exports.trim_snapshots")
 _COPIES = ("send", "copy_disks", "volumes.copy", "export", "receive")
 
 
@@ -143,7 +143,7 @@ class Volumes(FakeVolumes):
         if is_on_lun(path):
             luns.delete_by_hand(self._host, path)
         state = self._state.storage if is_shared_path(path) else self._state
-        for section in ("volumes", "contents", "bases"):
+        for section in ("volumes", "contents", "bases", "backup_snapshots"):
             state.section(section).pop(path, None)
         snapshots = state.section("snapshots")
         for snapshot, contents in list(snapshots.items()):  # they are inside of the volume

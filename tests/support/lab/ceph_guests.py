@@ -145,11 +145,11 @@ async def wait_for_writes(spec: DomainSpec) -> None:
 
 
 @contextlib.asynccontextmanager
-async def connected(ceph: Ceph, lab_host: LabHost) -> AsyncIterator[CephHost]:
+async def connected(ceph: Ceph, lab_host: LabHost, *, is_on_switch: bool = True) -> AsyncIterator[CephHost]:
     """The drivers of a host. Its guests are ended afterwards."""
     host = CephHost(lab_host)
     try:
-        with in_network_of(lab_host.pid):
+        with in_network_of(lab_host.pid) if is_on_switch else contextlib.nullcontext():
             await host.shared_pools.connect(ceph.spec(node=lab_host.name))
         yield host
     finally:

@@ -88,6 +88,7 @@ function backupDetails(backup) {
       fact(t("col.size"), bytes(backup.size_bytes)),
       fact(t("backup.excluded"), excludedText(backup)),
       fact(t("backup.read"), backup.read_bytes ? bytes(backup.read_bytes) : ""),
+      fact(t("backup.full-read"), causeText(backup.full_read_reason)),
       fact(t("backup.sent"), backup.sent_bytes ? bytes(backup.sent_bytes) : ""),
       fact(t("backup.verification"), backup.operation ? "" : verified),
       backup.restore_test && restoreTestFact(backup),

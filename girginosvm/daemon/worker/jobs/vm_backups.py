@@ -6,6 +6,8 @@ import contextlib
 import re
 from typing import Final
 
+from msgspec.structs import replace
+
 from girginosvm.backup.restic import errors, locks, program
 from girginosvm.backup.restic.repository import Repository, Summary
 from girginosvm.backup.stores import open_destination
@@ -44,7 +46,7 @@ def write_backup(job: WriteBackup, progress: ReportProgress) -> WrittenBackup:
             repository.remove_broken_files()  # the earlier attempt may have ended within the file of its snapshot
         disks = {name: stack.enter_context(open_disk(disk)) for name, disk in job.disks.items()}
         summary = repository.write_snapshot(disks, job.files, job.parent, (f"vm={job.vm_name}", tag), progress)
-        return describe_written(repository, summary)
+        return replace(describe_written(repository, summary), has_read_all=not summary.is_incremental)
 
 
 def describe_written(repository: Repository, summary: Summary) -> WrittenBackup:

@@ -17,11 +17,13 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.features.backup.check.generations import repository_for
 from girginosvm.features.backup.destination.service import ensure_key, load_destination
+from girginosvm.features.backup.vm_backup.full_reads import full_read_reason
 from girginosvm.features.backup.vm_backup.loss_reports import report_losses
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, Manifest, VmSpec, disk_file, encode_manifest
 from girginosvm.features.backup.vm_backup.records import BackupRun, StoredBackup, backups_in
-from girginosvm.features.backup.vm_backup.reports import CompleteBackup
+from girginosvm.features.backup.vm_backup.reports import CompleteBackup, ReportVmBackup
 from girginosvm.features.backup.vm_backup.scratch import scratch_pool, watch_scratch
+from girginosvm.features.backup.vm_backup.storage_snapshots import disks_with_snapshots
 from girginosvm.features.backup.vm_backup.vm_spec import load_spec
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import Pool
@@ -51,12 +53,13 @@ class _Source(NamedTuple):
     previous: StoredBackup | None
     was_frozen: bool
     keeps_changes: bool
+    snapshot_disks: list[int]
     is_hibernated: bool
     is_paused: bool
 
 
-async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup, str]:
-    """Write the backup of a run that has begun. Returns it with the reason why its guest has not frozen, if it should.
+async def back_up(context: NodeContext, run: BackupRun) -> ReportVmBackup:
+    """Write the backup of a run that has begun, and return its report.
 
     After an error or a cancellation the caller has to end the export."""
     key, exports = await ensure_key(context), context.host.disk_exports
@@ -64,7 +67,8 @@ async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup,
     repository = RepositorySpec(await load_destination(context, run.destination), path, key.text)
     source = await context.read(lambda reader: _load_source(reader, context, run, path))
     files = await context.host.firmware.read_files(run.vm)
-    export = await exports.begin(_export_spec(context, run, source))
+    request = _export_spec(context, run, source)
+    export = await exports.begin(request)
     source = source._replace(spec=_with_real_sizes(source.spec, export))
     job = WriteBackup(
         repository=repository,
@@ -102,7 +106,14 @@ async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup,
         frozen_ms=export.frozen_ms,
     )
     has_lost_agent = export.consistency == "crash" and source.was_frozen and not source.is_paused
-    return backup, (export.freeze_problem or (_NO_AGENT if has_lost_agent else ""))[:_MAX_REASON]
+    return ReportVmBackup(
+        vm=run.vm,
+        node=run.node,
+        backup=run.id,
+        result=backup,
+        freeze_problem=(export.freeze_problem or (_NO_AGENT if has_lost_agent else ""))[:_MAX_REASON],
+        full_read_reason=full_read_reason(request, export, written)[:_MAX_REASON],
+    )
 
 
 async def _beside_watch(context: NodeContext, run: BackupRun, pool: Pool, work: Coroutine[Any, Any, T]) -> T:
@@ -143,6 +154,7 @@ def _load_source(reader: Reader, context: NodeContext, run: BackupRun, repositor
         previous=next((backup for backup in newest if not backup.damage and not backup.deleter), None),
         was_frozen=reader.value(_LAST_CONSISTENCY, (run.vm,)) == "frozen",
         keeps_changes=_keeps_changes(reader),
+        snapshot_disks=[number for number in disks_with_snapshots(reader, context, run.vm) if number not in excluded],
         is_hibernated=is_hibernated(reader, run.vm),
         is_paused=desired.is_paused,
     )
@@ -171,6 +183,7 @@ def _export_spec(context: NodeContext, run: BackupRun, source: _Source) -> Expor
         disks={f"disk{number}": disk for number, disk in source.disks.items()},
         scratch_directory=context.host_path(source.scratch_pool.path),
         keeps_changes=source.keeps_changes,
+        snapshot_disks=tuple(f"disk{number}" for number in source.snapshot_disks),
     )
 
 

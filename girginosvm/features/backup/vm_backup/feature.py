@@ -22,8 +22,9 @@ from girginosvm.features.vm.vm.holdings import WAIT_HINT
 def _reconcilers(context: Any) -> tuple[Any, ...]:
     from girginosvm.features.backup.vm_backup.destination_work import DestinationReconciler  # only the agent needs them
     from girginosvm.features.backup.vm_backup.reconciler import BackupReconciler
+    from girginosvm.features.backup.vm_backup.storage_snapshots import SnapshotReconciler
 
-    return BackupReconciler(context), DestinationReconciler(context)
+    return BackupReconciler(context), DestinationReconciler(context), SnapshotReconciler(context)
 
 
 _IS_USED: Final = """destination = ?1 AND (deleter <> '' OR id IN

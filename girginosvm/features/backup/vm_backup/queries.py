@@ -24,6 +24,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
+from girginosvm.state.versions import since
 
 # SQLite uses the indexes of a part only if each column has the same affinity in both: hence the casts and plus signs.
 _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, b.project, b.cluster,
@@ -68,7 +69,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     the disks that it has left out. ``line``: `original`, or the time of the restore that its cluster came from.
     ``other_line``: it may have the data of a rehearsal. ``vm_deleted_at``: when a user deleted its VM, here or by a
     record at a destination; null if the VM lives, or was lost. ``destination_fault``: `unreachable` or `refused` if
-    its destination could not be read at the last contact."""
+    its destination could not be read at the last contact. ``full_read_reason``: why all data of a disk was read, and
+    not only its changes."""
 
     id: str
     vm: str
@@ -97,6 +99,7 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     other_line: bool = False
     vm_deleted_at: str | None = None
     destination_fault: str = ""
+    full_read_reason: str = ""
 
 
 class BackupPlace(msgspec.Struct, frozen=True):
@@ -167,6 +170,13 @@ def _with_faults(reader: Reader, rows: list[Row]) -> list[Row]:
     return [row | {"destination_fault": fault(row)} if row["destination"] in failing else row for row in rows]
 
 
+@since(level=5, before=lambda _reader, rows: rows)
+def _with_reasons(reader: Reader, rows: list[Row]) -> list[Row]:
+    sql = "SELECT backup, reason FROM backup_full_read WHERE backup IN (SELECT value FROM json_each(?))"
+    reasons = reader.mapping(sql, (msgspec.json.encode([row["id"] for row in rows]).decode(),))
+    return [row | {"full_read_reason": reasons.get(row["id"], "")} for row in rows]
+
+
 def _to_responses(reader: Reader, rows: list[Row]) -> list[VmBackup]:
     """Below feature level 5, and until its backfill has ended, only the row of a backup knows of a deletion."""
     if not rows:
@@ -176,7 +186,7 @@ def _to_responses(reader: Reader, rows: list[Row]) -> list[VmBackup]:
         if row["vm_deleted_at_ms"] and row["cluster"] == cluster and not has_records(reader, row["vm"]):
             deletions[row["vm"]] = row["vm_deleted_at_ms"]
     times = {vm: rfc3339(at_ms) for vm, at_ms in deletions.items()}
-    rows = _with_faults(reader, with_lines(reader, rows))
+    rows = _with_faults(reader, _with_reasons(reader, with_lines(reader, rows)))
     return [_to_response(row | {"vm_deleted_at": times.get(row["vm"])}) for row in rows]
 
 

@@ -121,8 +121,7 @@ class BackupReconciler:
                 if begun is None:
                     return None
                 work.export_ended = asyncio.Event()
-                result, freeze_problem = await back_up(self._context, begun)
-                return report(result=result, freeze_problem=freeze_problem)
+                return await back_up(self._context, begun)
         except Exception as error:  # bugs, too: a run that never ends would keep users from the disks of their VM
             work.scope, problem = None, work.reason or as_problem(error)
             self._context.log.warning("vm.backup-failed", vm=run.vm, code=problem.code, detail=problem.detail)

@@ -193,7 +193,7 @@ class BeginVmBackup(Command, frozen=True, kw_only=True):
     summary="Report the end of the backup of a VM",
     audit="report the backup of VM {vm}",
     response=dict[str, str],
-    levels=(3, 4),
+    levels=(3, 4, 5),
 )
 class ReportVmBackup(Command, frozen=True, kw_only=True):
     """Sent when the node no longer reads the disks of the VM."""
@@ -204,6 +204,7 @@ class ReportVmBackup(Command, frozen=True, kw_only=True):
     result: Annotated[CompleteBackup | None, field("The backup, if it is complete.")] = None
     failure: Annotated[Failure | None, field("Otherwise, the reason.")] = None
     freeze_problem: Annotated[str, field("Why the guest has not frozen.", max_length=1000, since=2)] = ""
+    full_read_reason: Annotated[str, field("Why all data of a disk was read.", max_length=1000, since=3)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         run = _get_own_run(tx, self.vm, self.node, self.backup)
@@ -212,6 +213,8 @@ class ReportVmBackup(Command, frozen=True, kw_only=True):
         elif self.result is not None and (self.result.id, self.result.spec.id) == (run.id, run.vm):
             columns = {"destination": run.destination, "node": run.node, "policy": run.policy}
             insert_backup(tx, self.result, duration_ms=tx.log_time_ms - run.started_at_ms, **columns)
+            if self.full_read_reason:
+                tx.insert("backup_full_read", backup=run.id, reason=self.full_read_reason)
             operations.finish(tx, runs.subject_of(self.vm), run.created_index)
             names = {"name": self.result.spec.name, "destination": get_destination(tx, run.destination).name}
             tx.event("vm.backed-up", "vm", self.vm, event_text("vm.backed-up", **names), backup=run.id)

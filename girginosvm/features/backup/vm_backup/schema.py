@@ -3,7 +3,8 @@
 ``vm_backup`` has the complete backups; its rows outlive their VM. ``backup_run`` has those that are being made, at
 most one for each VM. ``backup_use`` says which operations read a backup; a row counts only while its operation runs.
 ``backup_scan`` has the destinations whose backups a node is listing, and ``scan_result`` what the last scan of each has
-changed. ``backup_place`` names the backup of each row that is a further place of one.
+changed. ``backup_place`` names the backup of each row that is a further place of one. ``backup_full_read`` says why
+a backup has read all data of a disk.
 
 The triggers end a run, a deletion or a scan together with its operation, whatever has ended that: a report, a user, the
 removal of its node, or a recovery of the cluster.
@@ -110,5 +111,15 @@ CREATE TABLE scan_result (
 ) STRICT, WITHOUT ROWID;
 """,
         level=4,
+    ),
+    SchemaChange(
+        8,
+        """
+CREATE TABLE backup_full_read (backup TEXT PRIMARY KEY, reason TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER full_read_unlisted AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM backup_full_read WHERE backup = old.id;
+END;
+""",
+        level=5,
     ),
 )

@@ -8,7 +8,9 @@ from typing import Any, Final, cast
 from girginosvm.core.storage.lun import LUN_PREFIX
 from girginosvm.core.storage.shared import NFS_DIRECTORY, RBD_PREFIX
 
-SHARED_SECTIONS: Final = frozenset({"volumes", "contents", "allocated", "bases", "overlays", "snapshots"})
+SHARED_SECTIONS: Final = frozenset(
+    {"volumes", "contents", "allocated", "bases", "overlays", "snapshots", "backup_snapshots"}
+)
 
 
 def is_on_ceph(path: str) -> bool:

@@ -34,17 +34,17 @@ class RbdDisks:
     """Takes the paths of disks. Raises HostError ``volume-lost`` for a missing one."""
 
     def __init__(self, connection: Callable[[str], PoolConnection]) -> None:
-        self._connection = connection
+        self.connection = connection
         self._scratch_in_use: set[str] = set()
         self._cleaning: set[asyncio.Task[None]] = set()
 
     async def size(self, path: str) -> int:
         """Return the size of a disk in bytes."""
-        return await self._connection(path).ask(images.size, Rbd(path).image)
+        return await self.connection(path).ask(images.size, Rbd(path).image)
 
     async def list_snapshots(self, path: str) -> list[str]:
         """Return the names of the snapshots of a disk."""
-        return await self._connection(path).ask(images.list_snapshots, Rbd(path).image)
+        return await self.connection(path).ask(images.list_snapshots, Rbd(path).image)
 
     async def prepare_change(self, paths: Collection[str]) -> None:
         """Do now what a change of these disks would have to wait for, so that a guest is paused only briefly."""
@@ -76,7 +76,7 @@ class RbdDisks:
 
     async def remove(self, path: str) -> None:
         """Delete a disk that no client has open, if it exists."""
-        if await self._connection(path).ask(images.size_if_present, Rbd(path).image) is not None:
+        if await self.connection(path).ask(images.size_if_present, Rbd(path).image) is not None:
             await self._remove(await self._writer(path), path)
 
     @contextlib.asynccontextmanager
@@ -99,7 +99,7 @@ class RbdDisks:
     @contextlib.contextmanager
     def scratch(self, path: str, use: str = "part") -> Iterator[Rbd]:
         """Yield a name for a scratch image in the pool of ``path``. After an error, it is deleted in the background."""
-        connection = self._connection(path)
+        connection = self.connection(path)
         scratch = Rbd(f"{connection.path}/{scratch_images.new_name(connection.node, use)}")
         self._scratch_in_use.add(scratch.image)
         try:
@@ -114,7 +114,7 @@ class RbdDisks:
 
     async def remove_unused(self, path: str) -> tuple[str, ...]:
         """Delete the unused scratch images and bases in the pool of ``path``, and return their paths."""
-        connection, in_use = self._connection(path), set(self._scratch_in_use)
+        connection, in_use = self.connection(path), set(self._scratch_in_use)
         found = await connection.ask(scratch_images.find_unused, connection.node, time.time())
         removed = []
         for name in sorted(set(found) - in_use - self._scratch_in_use):
@@ -130,8 +130,8 @@ class RbdDisks:
 
     async def _discard(self, scratch: Rbd) -> None:
         with contextlib.suppress(HostError):  # the next deletion of a disk tries again
-            await self._connection(scratch.path).require_answer()
-            await _wait_until_closed(self._connection(scratch.path).process(), scratch.image)
+            await self.connection(scratch.path).require_answer()
+            await _wait_until_closed(self.connection(scratch.path).process(), scratch.image)
             await self.remove_unused(scratch.path)
 
     @contextlib.asynccontextmanager
@@ -150,7 +150,7 @@ class RbdDisks:
         await (await self._writer(path)).call(function, Rbd(path).image, *arguments)
 
     async def _writer(self, path: str) -> PoolProcess:
-        connection = self._connection(path)
+        connection = self.connection(path)
         return connection.process() if Rbd(path).image.startswith(TRIAL_PREFIX) else await connection.recorded_process()
 
 

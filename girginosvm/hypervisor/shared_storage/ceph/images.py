@@ -7,10 +7,12 @@ clone under another name does not match. Images without that mark are other peop
 from __future__ import annotations
 
 import contextlib
+import threading
 import time
 from collections.abc import Iterator
 from ctypes import c_size_t, c_uint64
 from typing import Final
+from weakref import WeakValueDictionary
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB
@@ -21,6 +23,15 @@ from girginosvm.hypervisor.shared_storage.ceph.session import Session, in_parall
 
 _WATCHER_POLL_S: Final = 0.25
 _CLONE_SNAPSHOT: Final = "girginosvm-clone"
+BACKUP_NOTES: Final = "girginosvm-backups"  # a key of the metadata
+_turns: Final[WeakValueDictionary[str, threading.Lock]] = WeakValueDictionary()
+_finding_turn: Final = threading.Lock()
+
+
+def turn(name: str) -> threading.Lock:
+    """Return the lock that keeps the work on the snapshots of backups apart from rewriting or deleting their disk."""
+    with _finding_turn:
+        return _turns.setdefault(name, threading.Lock())
 
 
 def _mark(name: str) -> str:
@@ -103,6 +114,7 @@ def publish(ceph: Session, scratch: str, name: str, size_bytes: int) -> bool:
     """Make a disk of a scratch image. Returns False if the name is taken."""
     with librbd.opened(ceph, scratch, is_writable=True) as image:
         image.grow(size_bytes)
+        image.set_metadata(BACKUP_NOTES, "")  # a clone has the metadata of its origin
         image.call("rbd_metadata_set", _mark(name), "disk")
     try:
         call("rbd_rename", ceph.io, scratch, name)
@@ -166,7 +178,7 @@ def _remove_snapshot(image: librbd.Image, snapshot: str) -> None:
 @operation
 def revert(ceph: Session, name: str, snapshot: str) -> None:
     """Give a disk the data of a snapshot. That brings back the old size, so the disk grows again."""
-    with disk(ceph, name, is_writable=True) as image:
+    with turn(name), disk(ceph, name, is_writable=True) as image:
         if snapshot not in image.snapshots():
             raise HostError("snapshot-lost", phrase("the snapshot is missing in the Ceph image {disk}", disk=name))
         _require_closed(ceph, image, name)
@@ -178,7 +190,7 @@ def revert(ceph: Session, name: str, snapshot: str) -> None:
 @operation
 def overwrite(ceph: Session, name: str, scratch: str) -> None:
     """Give a disk the data of a scratch image. Its snapshots stay."""
-    with disk(ceph, name, is_writable=True) as image, librbd.opened(ceph, scratch) as source:
+    with turn(name), disk(ceph, name, is_writable=True) as image, librbd.opened(ceph, scratch) as source:
         _require_closed(ceph, image, name)
         size_bytes = image.size()
         for offset in range(0, size_bytes, GIB):  # the copy leaves out all zeros
@@ -222,13 +234,14 @@ def remove(ceph: Session, name: str, scratch: str) -> None:
             raise HostError("volume-failed", detail)
     for child in children:
         flatten(ceph, child)
-    try:
-        call("rbd_rename", ceph.io, name, scratch)
-    except OSError as error:
-        if error.errno not in causes.FULL:
-            raise
-        scratch = name  # a full pool has no room for another name
-    purge(ceph, scratch)
+    with turn(name):
+        try:
+            call("rbd_rename", ceph.io, name, scratch)
+        except OSError as error:
+            if error.errno not in causes.FULL:
+                raise
+            scratch = name  # a full pool has no room for another name
+        purge(ceph, scratch)
 
 
 @operation

@@ -13,9 +13,12 @@ from typing import Any, Final
 from girginosvm.hypervisor.shared_storage.ceph.librados import Cluster, call, call_unchecked, plain_address, split_texts
 
 _FEATURES: Final = 1 | 4 | 8 | 16 | 32  # layering, exclusive-lock, object-map, fast-diff, deep-flatten
+_EXCLUSIVE_LOCK: Final = 4
+_SKIP_QUIESCE: Final = 1
 _INVALID_MAP: Final = 1 | 2  # flags of the object map and of fast-diff
 _OBJECT_BITS: Final = 22
 _ON_EXTENT: Final = ctypes.CFUNCTYPE(c_int, c_uint64, c_size_t, c_int, c_void_p)
+_ON_PROGRESS: Final = ctypes.CFUNCTYPE(c_int, c_uint64, c_uint64, c_void_p)
 
 
 class _Watcher(ctypes.Structure):
@@ -125,10 +128,55 @@ class Image:
             return False
         return True
 
+    def metadata(self, key: str) -> str:
+        """Return the value under a key, or an empty text."""
+        length = c_size_t(4096)
+        while True:
+            try:
+                self.call("rbd_metadata_get", key, value := ctypes.create_string_buffer(length.value), byref(length))
+                return value.value.decode(errors="replace")
+            except FileNotFoundError:
+                return ""
+            except OSError as error:
+                if error.errno != errno.ERANGE:
+                    raise
+
+    def set_metadata(self, key: str, value: str) -> None:
+        """Store a value. An empty one removes the key."""
+        if value:
+            self.call("rbd_metadata_set", key, value)
+        elif self.metadata(key):
+            self.call("rbd_metadata_remove", key)
+
+    def has_exclusive_lock(self) -> bool:
+        """Return whether it has the feature with which only one client writes at a time."""
+        self.call("rbd_get_features", byref(features := c_uint64()))
+        return bool(features.value & _EXCLUSIVE_LOCK)
+
     def is_linked(self) -> bool:
         """Return whether it reads from a parent."""
+        return self.linked_bytes() > 0
+
+    def linked_bytes(self) -> int:
+        """Return up to where it reads from a parent."""
         self.call("rbd_get_overlap", byref(overlap := c_uint64()))
-        return overlap.value > 0
+        return overlap.value
+
+    def changes_since(self, snapshot: str, offset: int, length: int) -> list[tuple[int, int]]:
+        """Return the ranges of a part that were written or discarded since a snapshot. This asks about each object."""
+        changed: list[tuple[int, int]] = []
+
+        def add(start: int, count: int, _exists: int, _: object) -> int:
+            changed.append((start, count))
+            return 0
+
+        part = (c_uint64(offset), c_uint64(length))
+        self.call("rbd_diff_iterate2", snapshot, *part, c_uint8(1), c_uint8(0), _ON_EXTENT(add), None)
+        return changed
+
+    def create_snapshot_at_once(self, snapshot: str) -> None:
+        """Create a snapshot without asking all watchers to prepare for it, which a killed one would not answer."""
+        self.call("rbd_snap_create2", snapshot, ctypes.c_uint32(_SKIP_QUIESCE), _ON_PROGRESS(lambda *_: 0), None)
 
     def allocated_bytes(self) -> int:
         """Return the size of its own objects, which the object map tells without a question to each of them.
@@ -149,10 +197,14 @@ class Image:
 
     def snapshots(self) -> list[str]:
         """Return the names of its snapshots, without deleted ones that Ceph keeps for their clones."""
+        return list(self.snapshot_numbers())
+
+    def snapshot_numbers(self) -> dict[str, int]:
+        """Return the number of each of those snapshots, which its pool gives to no other."""
         found, count = _list("rbd_snap_list", self.handle, _Snapshot, c_int(64))
         listed = [(each.id, os.fsdecode(each.name)) for each in found[:count]]
         call_unchecked("rbd_snap_list_end", found)
-        return [name for number, name in listed if not self._number("rbd_snap_get_namespace_type", c_uint64(number))]
+        return {name: each for each, name in listed if not self._number("rbd_snap_get_namespace_type", c_uint64(each))}
 
     def is_protected(self, snapshot: str) -> bool:
         """Return whether an administrator has protected a snapshot from deletion."""

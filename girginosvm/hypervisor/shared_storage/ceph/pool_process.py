@@ -16,10 +16,18 @@ import msgspec
 
 from girginosvm.core.errors import ErrorInfo, HostError
 from girginosvm.core.storage.shared import CephSettings
-from girginosvm.hypervisor.shared_storage.ceph import causes, fencing, images, rights, scratch_images, status
+from girginosvm.hypervisor.shared_storage.ceph import (
+    backup_snapshots,
+    causes,
+    fencing,
+    images,
+    rights,
+    scratch_images,
+    status,
+)
 from girginosvm.hypervisor.shared_storage.ceph.session import OPERATIONS, Session
 
-MODULES: Final = (fencing, images, scratch_images, status)  # their import declares the operations
+MODULES: Final = (backup_snapshots, fencing, images, scratch_images, status)  # their import declares the operations
 
 
 class Login(msgspec.Struct, frozen=True):

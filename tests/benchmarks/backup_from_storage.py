@@ -1,0 +1,137 @@
+"""A backup after a restart of the guest and a change of 1 %, on real Ceph and on real thin LVM, beside restic.
+
+The disk is that of ``vm_backup.py``. restic reads the same disk as a stream, where we read it: in the host with the
+thin pool, or through ``rbd export``. The last backup is restored, and compared with what the guest has written.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import compileall
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from statistics import median
+
+import msgspec
+
+from girginosvm.backup.stores.directory import create_marker
+from girginosvm.core.storage.sources import Rbd
+from tests.benchmarks import vm_backup
+from tests.benchmarks.backup_after_new_qemu import _read
+from tests.benchmarks.result_table import print_row, ratio
+from tests.benchmarks.vm_backup import CHECKOUT, DISK, DISK_BYTES, RUNS, STEPS
+from tests.drivers.ceph_hosts import CephDisk
+from tests.support import thin_backup_scenarios as thin
+from tests.support.backed_up_disk import BackedUpDisk
+from tests.support.lab.ceph import POOL, in_network_of
+from tests.support.lab.ceph_guests import ceph_lab, connected
+from tests.support.lab.thin_host import thin_host
+
+MODULE = "tests.benchmarks.backup_from_storage"
+Figures = tuple[float, float, str]  # our seconds, those of restic, and our last snapshot
+
+
+def measure() -> None:
+    for kind in ("ceph", "thin"):
+        subprocess.run([CHECKOUT / "build/target/run.sh", "python", "-m", MODULE, kind], cwd=CHECKOUT, check=True)
+
+
+async def _compare(disk: BackedUpDisk, stream: str) -> Figures:
+    """``stream`` is a line of the shell that ends where restic's command begins, and gives it the disk."""
+    snapshot, rounds = "", []
+
+    async def back_up(number: int) -> float:
+        nonlocal snapshot
+        os.sync()
+        began = time.perf_counter()
+        (exported,) = (await disk.begin(str(number), str(number - 1) if number else None)).disks
+        job = ("export", "ours", "0", snapshot, msgspec.json.encode(exported).decode())
+        snapshot = vm_backup._run(*STEPS, *job, is_flushed=True).output
+        assert await disk.drivers.disk_exports.finish(disk.vm, succeeded=True)
+        wall_s = time.perf_counter() - began
+        assert exported.is_incremental == bool(number), exported.snapshot_problem
+        await disk.trim("near")
+        return wall_s
+
+    def run_restic(*options: str) -> float:
+        return vm_backup._run(
+            "bash", "-o", "pipefail", "-c", f"{stream} restic backup --stdin {' '.join(options)}"
+        ).wall_s
+
+    await disk.create(DISK_BYTES, base=os.path.abspath(DISK), base_format="raw", full_copy=True)
+    await disk.start()
+    await back_up(0)
+    run_restic("--compression=off")  # this one is not measured
+    for number in range(1, RUNS + 1):
+        await _change(disk, number)
+        await disk.restart()
+        rounds.append((await back_up(number), run_restic()))
+    ours, restic = map(median, zip(*rounds, strict=True))
+    return ours, restic, snapshot
+
+
+async def _change(disk: BackedUpDisk, seed: int) -> None:
+    data = disk.folder / "data"
+    for offset, length in vm_backup._change_disk(Path(DISK), seed):
+        data.write_bytes(_read(Path(DISK), offset, length))
+        await disk.as_guest(f"write -s {data} {offset} {length}")
+    await disk.as_guest("flush")
+
+
+def _on_ceph() -> Figures:
+    async def compare() -> Figures:
+        async with connected(lab.ceph, host) as drivers:
+            disk = CephDisk(drivers, lab.ceph, host.root)
+            image = f"{POOL}/{Rbd(disk.path).image}"
+            return await _compare(disk, f"rbd -c {lab.ceph.state}/ceph.conf export --no-progress {image} - |")
+
+    with ceph_lab(1) as lab, in_network_of((host := lab.hosts[0]).pid):
+        host.root.chmod(0o711)
+        lab.ceph.set_propose_interval(1.0)
+        return asyncio.run(compare())
+
+
+def _on_thin_lvm() -> Figures:
+    with thin_host(3072) as host:
+        ours, restic, snapshot = json.loads(host.run_python(MODULE, "in-host", os.getcwd(), timeout=900))
+        return ours, restic, snapshot
+
+
+async def _in_thin_host() -> Figures:
+    async with thin.agent(thin.WITH_QEMU) as drivers:
+        disk = thin.ThinDisk(drivers, thin.POOL, thin.ROOT)
+        return await _compare(disk, f"<{disk.path}")
+
+
+def _enter(folder: str) -> None:
+    os.environ.update(RESTIC_PASSWORD="bench", RESTIC_REPOSITORY=f"{folder}/restic", PYTHONPATH=str(CHECKOUT))
+    os.environ.update(RESTIC_CACHE_DIR=f"{folder}/cache")
+    os.chdir(folder)
+
+
+def _print(kind: str) -> None:
+    compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)
+    vm_backup._fill_disk(Path(DISK))
+    create_marker(Path("ours"))
+    vm_backup._run("restic", "init")
+    place, compare = {"ceph": ("Ceph", _on_ceph), "thin": ("thin LVM", _on_thin_lvm)}[kind]
+    ours, restic, snapshot = compare()
+    label = f"backup on {place} after a restart, 1 % changed; {RUNS} runs"
+    print_row(label, f"{ours:.1f} s", f"restic: {restic:.1f} s")
+    print_row("  share of restic's time", ratio(ours, restic), "goal: 0.15x")
+    vm_backup._checked(vm_backup._restore("ours", snapshot, "raw"), "raw")
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "in-host":
+        _enter(sys.argv[2])
+        print(json.dumps(asyncio.run(_in_thin_host())))
+    else:
+        with tempfile.TemporaryDirectory(prefix="girginosvm-bench-", dir="/var/tmp") as temporary:
+            _enter(temporary)
+            _print(sys.argv[1])

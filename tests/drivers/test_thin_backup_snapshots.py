@@ -1,0 +1,25 @@
+"""Backups that learn their changes from a real thin pool. Each is compared with its disk."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.support import thin_backup_scenarios
+from tests.support.lab.thin_host import thin_host
+
+pytestmark = [pytest.mark.lab, pytest.mark.soak]
+
+
+@pytest.fixture(scope="module")
+def failures() -> dict[str, str]:
+    with thin_host(thin_backup_scenarios.POOL_MIB) as host:
+        results = host.state / "results.log"
+        host.run_python(thin_backup_scenarios.__name__, results, timeout=600)
+        return dict(map(json.loads, results.read_text().splitlines()))
+
+
+@pytest.mark.parametrize("scenario", [each.__name__ for each in thin_backup_scenarios.SCENARIOS])
+def test_scenario_passes(failures, scenario):
+    assert not failures[scenario], failures[scenario]

@@ -1,0 +1,82 @@
+"""What counts as changed between two backups, and which snapshots stay. The storage is that of a fake host."""
+
+from __future__ import annotations
+
+import pytest
+
+from girginosvm.core.backup.exports import ExportedDisk, ExportSpec, FileExport
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import DiskSpec, VolumeSpec
+from girginosvm.core.parsing.units import MIB
+from girginosvm.hypervisor.backup.snapshots.fake import FakeSnapshotStore
+from girginosvm.hypervisor.backup.snapshots.keeper import SnapshotKeeper
+from girginosvm.hypervisor.fake.devices import FakeVolumes
+from girginosvm.hypervisor.fake.state import FakeHostState
+
+POOL, PATH, SIZE = "/dev/vg0/tp0", "/dev/vg0/web-0", 16 * MIB
+WANTED = {PATH: frozenset({"nas"})}
+
+
+@pytest.fixture
+async def store(tmp_path):
+    state = FakeHostState(tmp_path / "host.json")
+    await FakeVolumes(state).ensure_pool(POOL)
+    await FakeVolumes(state).ensure(VolumeSpec(path=PATH, format="raw", size_bytes=SIZE, pool=POOL))
+    return FakeSnapshotStore(state)
+
+
+@pytest.fixture
+def keeper(store):
+    return SnapshotKeeper(lambda _path: store)
+
+
+async def begin(keeper, number, gap=(), disk="disk0"):
+    names = {"vm": "web", "backup": str(number), "destination": "nas", "previous_backup": str(number - 1)}
+    spec = ExportSpec(**names, disks={disk: DiskSpec(PATH, "raw", "vda")}, scratch_directory="/")
+    exported = ExportedDisk(name=disk, size_bytes=SIZE, source=FileExport(path=""))
+    return keeper.with_changes(spec, exported, await keeper.take(spec, disk), gap).source.changed
+
+
+async def back_up(keeper, *arguments, **options):
+    changed = await begin(keeper, *arguments, **options)
+    await keeper.finish("web", "nas", succeeded=True)
+    return changed
+
+
+async def count(store):
+    return len((await store.survey(POOL, ())).get(PATH, ()))
+
+
+async def test_gaps_of_both_backups_are_changes_although_the_snapshots_are_equal(keeper):
+    assert await back_up(keeper, 1, [(MIB, 512)]) is None
+    assert await back_up(keeper, 2, [(4 * MIB, 512)]) == ((MIB, MIB), (4 * MIB, MIB))
+    assert await back_up(keeper, 3) == ((4 * MIB, MIB),)
+
+
+async def test_note_counts_only_for_its_backup_and_the_name_of_its_disk(keeper, store):
+    await back_up(keeper, 1)
+    assert await back_up(keeper, 3) is None
+    assert await back_up(keeper, 4, disk="disk1") is None
+    await store.write_notes(PATH, b'{"nas": {"backup": "4"')
+    assert await back_up(keeper, 5, disk="disk1") is None
+
+
+async def test_snapshot_of_a_running_backup_stays_until_that_has_failed(keeper, store):
+    await begin(keeper, 1)
+    assert (await keeper.trim(POOL, {PATH: frozenset()}), await count(store)) == (True, 1)
+    await keeper.finish("web", "nas", succeeded=False)
+    assert (await keeper.trim(POOL, WANTED), await count(store)) == (False, 0)
+
+
+async def test_deletion_that_has_failed_is_repeated(keeper, store, monkeypatch):
+    async def fail(*_):
+        raise HostError("program-failed", "lvremove has failed")
+
+    await back_up(keeper, 1)
+    await keeper.trim(POOL, WANTED)
+    await back_up(keeper, 2)
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "remove", fail)
+        with pytest.raises(HostError):
+            await keeper.trim(POOL, WANTED)
+    assert (await keeper.trim(POOL, WANTED), await count(store), await back_up(keeper, 3)) == (True, 1, ())

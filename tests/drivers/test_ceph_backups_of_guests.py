@@ -35,14 +35,6 @@ async def test_running_vm(disk, scenario):
         await scenario(disk)
 
 
-async def test_write_of_another_program_beside_the_guest_is_listed(disk):
-    await disk.start()
-    await disk.as_guest("write -P 1 0 4k")
-    await disk.back_up()
-    await disk.as_program("write -P 2 8M 4k")
-    assert await disk.back_up() == mib(8), disk.problem
-
-
 async def test_changes_outlast_a_failover_during_a_backup(lab, disk):
     await disk.start()
     await disk.back_up()

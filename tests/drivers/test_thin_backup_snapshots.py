@@ -13,10 +13,12 @@ pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 
 @pytest.fixture(scope="module")
-def failures() -> dict[str, str]:
+def failures(request) -> dict[str, str]:
+    """Runs the scenarios of the selected tests in one process, since Python starts slowly there."""
+    names = [item.callspec.params["scenario"] for item in request.session.items if item.path == request.path]
     with thin_host(thin_backup_scenarios.POOL_MIB) as host:
         results = host.state / "results.log"
-        host.run_python(thin_backup_scenarios.__name__, results, timeout=600)
+        host.run_python(thin_backup_scenarios.__name__, results, *names, timeout=600)
         return dict(map(json.loads, results.read_text().splitlines()))
 
 

@@ -6,7 +6,7 @@ import contextlib
 import random
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from unittest import mock
 
@@ -126,16 +126,16 @@ class BackedUpDisk(ABC):
         return await self.drivers.disk_exports.begin(request)
 
     async def back_up(
-        self, destination: str = "near", *, succeeds: bool = True, is_listed: bool = True
+        self, destination: str = "near", *, succeeds: bool = True, is_listed: bool = True, lacks: Sequence[int] = ()
     ) -> Ranges | None:
-        """Make a backup, compare it with the disk, and return its changes."""
+        """Make a backup, compare it with the disk, and return its changes. It ``lacks`` these chunks."""
         backup, (previous, before) = uuid.uuid4().hex, self._newest.get(destination, (None, None))
         (disk,) = (await self.begin(backup, previous, destination)).disks
         image, changed, self.problem = read_backup(disk, before), changes_of(disk), disk.snapshot_problem
         assert await self.drivers.disk_exports.finish(self.vm, succeeded=succeeds)
         content = await self.content()
         wrong = [at // MIB for at in range(0, len(content), MIB) if image[at : at + MIB] != content[at : at + MIB]]
-        assert (len(image), wrong) == (len(content), []), f"chunks {wrong} are wrong; changes: {changed}"
+        assert (len(image), wrong) == (len(content), list(lacks)), f"chunks {wrong} are wrong; changes: {changed}"
         if succeeds and is_listed:
             self._newest[destination] = backup, image
         return changed
@@ -284,6 +284,25 @@ async def snapshot_is_void_if_qemu_is_replaced_before_the_moment(disk: BackedUpD
     assert await disk.back_up() is None
 
 
+async def write_of_another_program_beside_the_guest_is_listed(disk: BackedUpDisk) -> None:
+    await disk.start()
+    await disk.as_guest("write -P 1 0 4k")
+    await disk.back_up()
+    await disk.as_program("write -P 2 8M 4k")
+    assert await disk.back_up() == mib(8), disk.problem
+
+
+async def write_that_the_bitmap_has_missed_is_in_the_backup_after_a_restart(disk: BackedUpDisk) -> None:
+    """Without a snapshot to compare, a backup of a running VM has only QEMU's bitmap."""
+    await disk.start()
+    await disk.back_up()
+    await disk.trim()
+    await disk.as_program("write -P 1 4M 4k")
+    await disk.back_up(lacks=[4])
+    await disk.restart()
+    assert await disk.back_up() is None
+
+
 WITHOUT_GUEST = (
     writes_and_discards_of_another_program_are_listed,
     revert_to_a_state_before_the_previous_backup_is_listed,
@@ -294,4 +313,6 @@ WITH_GUEST = (
     changes_of_a_guest_outlast_its_qemu,
     writes_between_snapshot_and_moment_are_listed_twice,
     snapshot_is_void_if_qemu_is_replaced_before_the_moment,
+    write_of_another_program_beside_the_guest_is_listed,
+    write_that_the_bitmap_has_missed_is_in_the_backup_after_a_restart,
 )

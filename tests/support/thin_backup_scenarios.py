@@ -1,6 +1,6 @@
 """Backs disks up on real thin LVM. ``tests/drivers/test_thin_backup_snapshots.py`` runs this in a ``ThinHost``.
 
-The argument is a file, which gets a line of JSON for each scenario: its name, and how it has failed.
+The arguments are a file and the names of scenarios. It gets a line of JSON for each: its name, and how it has failed.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from unittest import mock
 
+from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.backup.snapshots.store import POOL_IS_FULL, SNAPSHOT_IS_GONE
@@ -148,6 +149,17 @@ async def pool_that_gets_full_gives_its_snapshots_up(disk: ThinDisk) -> None:
         assert (await disk.back_up(), disk.problem, await disk.snapshots()) == (None, POOL_IS_FULL, [])
 
 
+async def pool_that_was_away_is_asked_again(disk: ThinDisk) -> None:
+    """An encrypted pool is so after a boot, until it is unlocked."""
+    await disk.back_up()
+    first = disk.drivers
+    async with agent(WITHOUT_QEMU) as disk.drivers:
+        with mock.patch.object(lvm, "list_volumes", return_value=()), contextlib.suppress(HostError):
+            await disk.trim("near")
+        assert await disk.trim("near")
+    disk.drivers = first
+
+
 async def random_changes_are_listed(disk: ThinDisk) -> None:
     await random_changes(disk, 1, 8)
 
@@ -160,6 +172,7 @@ SCENARIOS = (
     next_agent_clears_away_what_a_crash_has_left,
     snapshot_with_the_name_of_ours_is_not_believed,
     pool_that_gets_full_gives_its_snapshots_up,
+    pool_that_was_away_is_asked_again,
     random_changes_are_listed,
 )
 
@@ -179,7 +192,7 @@ async def failure_of(scenario) -> str:
 
 
 if __name__ == "__main__":
-    for each in SCENARIOS:
+    for each in (each for each in SCENARIOS if each.__name__ in sys.argv[2:]):
         line = json.dumps([each.__name__, asyncio.run(failure_of(each))])
         with open(sys.argv[1], "a") as results:
             print(line, file=results)

@@ -25,6 +25,7 @@ printf 'seccomp_sandbox = 0\\ncgroup_controllers = []\\n' >>/etc/libvirt/qemu.co
 rm -f /etc/libvirt/qemu/networks/autostart/*
 virtlogd --daemon >/dev/null 2>&1 </dev/null
 setsid libvirtd >/run/libvirtd.log 2>&1 </dev/null &
+until [ -S /run/libvirt/libvirt-sock ]; do sleep 0.1; done
 """
 
 

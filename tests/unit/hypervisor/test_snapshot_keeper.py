@@ -14,6 +14,7 @@ from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 POOL, PATH, SIZE = "/dev/vg0/tp0", "/dev/vg0/web-0", 16 * MIB
+OTHER = "/dev/vg0/web-1"
 WANTED = {PATH: frozenset({"nas"})}
 
 
@@ -21,7 +22,8 @@ WANTED = {PATH: frozenset({"nas"})}
 async def store(tmp_path):
     state = FakeHostState(tmp_path / "host.json")
     await FakeVolumes(state).ensure_pool(POOL)
-    await FakeVolumes(state).ensure(VolumeSpec(path=PATH, format="raw", size_bytes=SIZE, pool=POOL))
+    for path in (PATH, OTHER):
+        await FakeVolumes(state).ensure(VolumeSpec(path=path, format="raw", size_bytes=SIZE, pool=POOL))
     return FakeSnapshotStore(state)
 
 
@@ -30,10 +32,10 @@ def keeper(store):
     return SnapshotKeeper(lambda _path: store)
 
 
-async def begin(keeper, number, gap=(), disk="disk0"):
+async def begin(keeper, number, gap=(), disk="disk0", bitmap=None, path=PATH):
     names = {"vm": "web", "backup": str(number), "destination": "nas", "previous_backup": str(number - 1)}
-    spec = ExportSpec(**names, disks={disk: DiskSpec(PATH, "raw", "vda")}, scratch_directory="/")
-    exported = ExportedDisk(name=disk, size_bytes=SIZE, source=FileExport(path=""))
+    spec = ExportSpec(**names, disks={disk: DiskSpec(path, "raw", "vda")}, scratch_directory="/")
+    exported = ExportedDisk(name=disk, size_bytes=SIZE, source=FileExport(path="", changed=bitmap))
     return keeper.with_changes(spec, exported, await keeper.take(spec, disk), gap).source.changed
 
 
@@ -43,8 +45,8 @@ async def back_up(keeper, *arguments, **options):
     return changed
 
 
-async def count(store):
-    return len((await store.survey(POOL, ())).get(PATH, ()))
+async def count(store, path=PATH):
+    return len((await store.survey(POOL, ())).get(path, ()))
 
 
 async def test_gaps_of_both_backups_are_changes_although_the_snapshots_are_equal(keeper):
@@ -80,3 +82,44 @@ async def test_deletion_that_has_failed_is_repeated(keeper, store, monkeypatch):
         with pytest.raises(HostError):
             await keeper.trim(POOL, WANTED)
     assert (await keeper.trim(POOL, WANTED), await count(store), await back_up(keeper, 3)) == (True, 1, ())
+
+
+async def test_backup_from_a_bitmap_leaves_no_snapshot_to_build_on(keeper, store):
+    await back_up(keeper, 1)
+    await store.remove(PATH, *(await store.survey(POOL, ()))[PATH])
+    assert await back_up(keeper, 2, bitmap=((0, MIB),)) == ((0, MIB),)
+    assert (await keeper.trim(POOL, WANTED), await back_up(keeper, 3)) == (False, None)
+    assert await back_up(keeper, 4, bitmap=((0, MIB),)) == ()
+    assert await back_up(keeper, 5) == ()
+
+
+async def test_old_snapshot_is_deleted_after_a_backup_that_has_got_no_new_one(keeper, store, monkeypatch):
+    async def fail(*_):
+        raise HostError("program-failed", "lvcreate has failed")
+
+    await back_up(keeper, 1)
+    monkeypatch.setattr(store, "take", fail)
+    await back_up(keeper, 2)
+    assert (await keeper.trim(POOL, WANTED), await count(store)) == (False, 0)
+
+
+async def test_snapshot_is_deleted_if_its_disk_leaves_right_after_the_backup(keeper, store):
+    await keeper.trim(POOL, WANTED)
+    await back_up(keeper, 1)
+    assert (await keeper.trim(POOL, {}), await count(store)) == (False, 0)
+
+
+async def test_snapshot_that_cannot_be_deleted_keeps_no_other_one(keeper, store, monkeypatch):
+    remove = store.remove
+
+    async def remove_other(path, name):
+        if path == PATH:
+            raise HostError("program-failed", "the volume is in use")
+        await remove(path, name)
+
+    await back_up(keeper, 1)
+    await back_up(keeper, 1, path=OTHER)
+    monkeypatch.setattr(store, "remove", remove_other)
+    with pytest.raises(HostError):
+        await keeper.trim(POOL, {})
+    assert (await count(store), await count(store, OTHER)) == (1, 0)

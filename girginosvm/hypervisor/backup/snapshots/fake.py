@@ -18,7 +18,7 @@ from girginosvm.hypervisor.backup.snapshots.store import (
     has_room,
 )
 from girginosvm.hypervisor.fake.devices import FakeVolumes
-from girginosvm.hypervisor.fake.pools import is_hidden
+from girginosvm.hypervisor.fake.pools import is_hidden, require_visible
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph
 from girginosvm.hypervisor.fake.shared_storage.volumes import SharedVolumes
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -63,6 +63,7 @@ class FakeSnapshotStore:
         """Return the snapshots in a pool."""
         if is_on_ceph(pool) and paths:
             await self._shared.pools.require(pool)
+        require_visible(self._state, *paths)
         return {
             path: sorted(disk["snapshots"])
             for path, disk in sorted(self._state.section("backup_snapshots").items())

@@ -22,7 +22,7 @@ from girginosvm.hypervisor.backup.snapshots.store import SNAPSHOT_IS_GONE, Compa
 
 _MAX_GAP_RANGES: Final = 2000
 _MAX_CHANGED_RANGES: Final = 100_000
-_UNFINISHED: Final = ""  # stands for the destination of a snapshot whose backup is still being made
+_UNFINISHED: Final = ""  # stands for the destination of a snapshot whose backup or deletion has not ended
 _RESIZED: Final = "the size of the disk has changed"
 
 
@@ -62,15 +62,19 @@ class SnapshotKeeper:
     def with_changes(
         self, spec: ExportSpec, disk: ExportedDisk, taken: TakenSnapshot, gap: Iterable[ByteRange]
     ) -> ExportedDisk:
-        """Return an exported disk with its changes, or with the reason why the storage does not know them."""
+        """Return an exported disk with its changes, or with the reason why the storage does not know them.
+
+        A backup from QEMU's bitmap gets no note: it lacks the writes of other programs, which its snapshot has."""
         comparison, previous = taken.comparison, taken.previous
         gap = coarsened(gap, BITMAP_GRANULARITY_BYTES, disk.size_bytes, _MAX_GAP_RANGES)
-        if comparison.snapshot is not None:
+        is_resized = previous is not None and previous.size_bytes != disk.size_bytes
+        is_compared = comparison.changed is not None and not is_resized
+        if comparison.snapshot is not None and (is_compared or not disk.is_incremental):
             note = Note(
                 backup=spec.backup, disk=disk.name, size_bytes=disk.size_bytes, snapshot=comparison.snapshot, gap=gap
             )
             self._new_notes.setdefault(spec.vm, {})[spec.disks[disk.name].path] = note
-        if previous is not None and previous.size_bytes != disk.size_bytes:
+        if is_resized:
             return msgspec.structs.replace(disk, snapshot_problem=_RESIZED)
         if previous is None or comparison.changed is None:
             return msgspec.structs.replace(disk, snapshot_problem=comparison.problem or SNAPSHOT_IS_GONE)
@@ -79,13 +83,14 @@ class SnapshotKeeper:
         return msgspec.structs.replace(disk, source=msgspec.structs.replace(disk.source, changed=changed))
 
     async def finish(self, vm: str, destination: str, *, succeeded: bool) -> None:
-        """Let the snapshots of an export take the place of those before, or leave them to ``trim``."""
+        """Let the snapshots of an export take the place of those before, or leave them to ``trim``.
+
+        After a success, the snapshot of the previous backup is of no use, also if a disk has got no new one."""
         notes = self._new_notes.pop(vm, {})
         try:
-            for path, note in notes.items() if succeeded else ():
+            for path in list(self._in_use.get(vm, ())) if succeeded else ():
                 with contextlib.suppress(HostError):
-                    async with self._lock(path):
-                        await self._write_notes(path, await self._read_notes(path) | {destination: note})
+                    await self._replace_note(path, destination, notes.get(path))
         finally:
             self._touched.update(self._in_use.pop(vm, ()))
 
@@ -95,10 +100,11 @@ class SnapshotKeeper:
         is_full = any(known.values()) and not await store.has_room(pool)
         if is_full:
             wanted = dict.fromkeys(wanted, frozenset())
-        touched = self._touched.intersection(wanted)
-        known = {path: kept for path, kept in known.items() if path not in touched and (kept or path in wanted)}
-        due = {path for path in wanted if path not in known}
+        touched = self._touched & (wanted.keys() | known.keys())
+        known = {path: kept for path, kept in known.items() if kept or path in wanted}
+        due = touched | (wanted.keys() - known.keys())
         due |= {path for path, kept in known.items() if not kept <= wanted.get(path, frozenset())}
+        errors: list[HostError] = []
         if due or pool not in self._kept:
             self._touched -= touched
             try:
@@ -109,11 +115,14 @@ class SnapshotKeeper:
                         known[path] = await self._trim_disk(path, names, wanted.get(path, frozenset()), is_full=is_full)
                     except HostError as error:
                         if error.code != "volume-lost":  # otherwise it was deleted with its snapshots meanwhile
-                            raise
+                            known[path] = frozenset({_UNFINISHED})
+                            errors.append(error)
             except BaseException:
                 self._touched |= touched
                 raise
         self._kept[pool] = known
+        if errors:
+            raise errors[0]
         return any(known.values())
 
     async def _trim_disk(self, path: str, names: list[str], wanted: frozenset[str], *, is_full: bool) -> frozenset[str]:
@@ -129,6 +138,14 @@ class SnapshotKeeper:
             if staying != notes:
                 await self._write_notes(path, staying)
         return frozenset(keepers[name] for name in names if name in keepers)
+
+    async def _replace_note(self, path: str, destination: str, note: Note | None) -> None:
+        async with self._lock(path):
+            notes = await self._read_notes(path)
+            if note is not None:
+                await self._write_notes(path, notes | {destination: note})
+            elif notes.pop(destination, None):
+                await self._write_notes(path, notes)
 
     def _lock(self, path: str) -> asyncio.Lock:
         return self._locks.setdefault(path, asyncio.Lock())

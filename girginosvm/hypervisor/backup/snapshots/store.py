@@ -53,7 +53,9 @@ class SnapshotStore(Protocol):
         ...
 
     async def survey(self, pool: str, paths: Collection[str]) -> dict[str, list[str]]:
-        """Return the names of the snapshots by disk: those of ``paths``, and all others that only this node has."""
+        """Return the names of the snapshots by disk: those of ``paths``, and all others that only this node has.
+
+        A pool that is away is an error if there are ``paths``."""
         ...
 
     async def has_room(self, pool: str) -> bool:

@@ -77,7 +77,9 @@ class ThinSnapshots:
     async def survey(self, pool: str, paths: Collection[str]) -> dict[str, list[str]]:
         """Return all snapshots in a pool. This also clears away what a crash or the deletion of a disk has left."""
         volumes = await _volumes_beside(pool)
-        if pool not in volumes:  # its disks are locked, or this node has none
+        if pool not in volumes:
+            if paths:  # it is locked or away, and may come back with snapshots
+                raise lvm.missing_thin_pool(*lvm_names(pool))
             return {}
         noted = {self._notes(each.backup_of[0]) for each in volumes.values() if each.backup_of}
         for file in set((self._directory / lvm_names(pool)[0]).glob(f"*{_NOTES}")) - noted:

@@ -33,30 +33,32 @@ from tests.support.lab.ceph_guests import ceph_lab, connected
 from tests.support.lab.thin_host import thin_host
 
 MODULE = "tests.benchmarks.backup_from_storage"
-Figures = tuple[float, float, str]  # our seconds, those of restic, and our last snapshot
+_KINDS = {"ceph": ("Ceph", RUNS), "thin": ("thin LVM in User-Mode Linux", 1)}  # with the number of runs
+Figures = tuple[float, float, float, str]  # our seconds, those of them for the export, restic's, and our last snapshot
 
 
 def measure() -> None:
-    for kind in ("ceph", "thin"):
+    for kind in _KINDS:
         subprocess.run([CHECKOUT / "build/target/run.sh", "python", "-m", MODULE, kind], cwd=CHECKOUT, check=True)
 
 
-async def _compare(disk: BackedUpDisk, stream: str) -> Figures:
+async def _compare(disk: BackedUpDisk, stream: str, runs: int) -> Figures:
     """``stream`` is a line of the shell that ends where restic's command begins, and gives it the disk."""
     snapshot, rounds = "", []
 
-    async def back_up(number: int) -> float:
+    async def back_up(number: int) -> tuple[float, float]:
         nonlocal snapshot
         os.sync()
         began = time.perf_counter()
         (exported,) = (await disk.begin(str(number), str(number - 1) if number else None)).disks
+        export_s = time.perf_counter() - began
         job = ("export", "ours", "0", snapshot, msgspec.json.encode(exported).decode())
         snapshot = vm_backup._run(*STEPS, *job, is_flushed=True).output
         assert await disk.drivers.disk_exports.finish(disk.vm, succeeded=True)
         wall_s = time.perf_counter() - began
         assert exported.is_incremental == bool(number), exported.snapshot_problem
         await disk.trim("near")
-        return wall_s
+        return wall_s, export_s
 
     def run_restic(*options: str) -> float:
         return vm_backup._run(
@@ -67,12 +69,12 @@ async def _compare(disk: BackedUpDisk, stream: str) -> Figures:
     await disk.start()
     await back_up(0)
     run_restic("--compression=off")  # this one is not measured
-    for number in range(1, RUNS + 1):
+    for number in range(1, runs + 1):
         await _change(disk, number)
         await disk.restart()
-        rounds.append((await back_up(number), run_restic()))
-    ours, restic = map(median, zip(*rounds, strict=True))
-    return ours, restic, snapshot
+        rounds.append((*await back_up(number), run_restic()))
+    ours, export, restic = map(median, zip(*rounds, strict=True))
+    return ours, export, restic, snapshot
 
 
 async def _change(disk: BackedUpDisk, seed: int) -> None:
@@ -88,7 +90,8 @@ def _on_ceph() -> Figures:
         async with connected(lab.ceph, host) as drivers:
             disk = CephDisk(drivers, lab.ceph, host.root)
             image = f"{POOL}/{Rbd(disk.path).image}"
-            return await _compare(disk, f"rbd -c {lab.ceph.state}/ceph.conf export --no-progress {image} - |")
+            stream = f"rbd -c {lab.ceph.state}/ceph.conf export --no-progress {image} - |"
+            return await _compare(disk, stream, _KINDS["ceph"][1])
 
     with ceph_lab(1) as lab, in_network_of((host := lab.hosts[0]).pid):
         host.root.chmod(0o711)
@@ -98,14 +101,13 @@ def _on_ceph() -> Figures:
 
 def _on_thin_lvm() -> Figures:
     with thin_host(3072) as host:
-        ours, restic, snapshot = json.loads(host.run_python(MODULE, "in-host", os.getcwd(), timeout=900))
-        return ours, restic, snapshot
+        return tuple(json.loads(host.run_python(MODULE, "in-host", os.getcwd(), timeout=900)))
 
 
 async def _in_thin_host() -> Figures:
     async with thin.agent(thin.WITH_QEMU) as drivers:
         disk = thin.ThinDisk(drivers, thin.POOL, thin.ROOT)
-        return await _compare(disk, f"<{disk.path}")
+        return await _compare(disk, f"<{disk.path}", _KINDS["thin"][1])
 
 
 def _enter(folder: str) -> None:
@@ -119,10 +121,11 @@ def _print(kind: str) -> None:
     vm_backup._fill_disk(Path(DISK))
     create_marker(Path("ours"))
     vm_backup._run("restic", "init")
-    place, compare = {"ceph": ("Ceph", _on_ceph), "thin": ("thin LVM", _on_thin_lvm)}[kind]
-    ours, restic, snapshot = compare()
-    label = f"backup on {place} after a restart, 1 % changed; {RUNS} runs"
+    place, runs = _KINDS[kind]
+    ours, export, restic, snapshot = _on_ceph() if kind == "ceph" else _on_thin_lvm()
+    label = f"backup on {place} after a restart, 1 % changed; {runs} run{'s' * (runs > 1)}"
     print_row(label, f"{ours:.1f} s", f"restic: {restic:.1f} s")
+    print_row("  of that for snapshot, comparison and export", f"{export:.2f} s")
     print_row("  share of restic's time", ratio(ours, restic), "goal: 0.15x")
     vm_backup._checked(vm_backup._restore("ours", snapshot, "raw"), "raw")
 

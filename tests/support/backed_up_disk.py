@@ -102,8 +102,11 @@ class BackedUpDisk(ABC):
     async def as_program(self, *commands: str) -> None:
         """Run commands of qemu-io in a program that knows nothing of girginosvm."""
         options = (word for command in commands for word in ("-c", command))
-        address = qemu_nbd.qemu_address(source_of(self.path)).name
-        await run_checked("qemu-io", "-f", "raw", "-d", "unmap", *options, address, timeout_s=120)
+        await run_checked("qemu-io", "-f", "raw", "-d", "unmap", *options, self.address(), timeout_s=120)
+
+    def address(self) -> str:
+        """The name of the disk for such a program."""
+        return qemu_nbd.qemu_address(source_of(self.path)).name
 
     async def content(self) -> bytes:
         if self.is_running:

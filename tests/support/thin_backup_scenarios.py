@@ -57,6 +57,15 @@ class ThinDisk(BackedUpDisk):
     async def content(self) -> bytes:
         return await asyncio.to_thread(Path(self.path).read_bytes)
 
+    def address(self) -> str:
+        """Like ``dd``, the program ignores the locks of QEMU."""
+        return "json:" + json.dumps({"file": {"driver": "host_device", "filename": self.path, "locking": "off"}})
+
+    async def start(self) -> None:
+        """The guest is paused, since its firmware would keep the only core of this host busy."""
+        await super().start()
+        await self.drivers._connection.call_separately("testing", lambda c: c.lookupByUUIDString(self.vm).suspend())
+
     async def grow(self, size_bytes: int) -> None:
         await lvm_growth.grow(self.path, size_bytes)
 

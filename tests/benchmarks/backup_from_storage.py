@@ -2,6 +2,9 @@
 
 The disk is that of ``vm_backup.py``. restic reads the same disk as a stream, where we read it: in the host with the
 thin pool, or through ``rbd export``. The last backup is restored, and compared with what the guest has written.
+
+The thin pool is in User-Mode Linux, where each start of a program is slow, and QEMU's monitor even more. So its VM
+stays off.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from tests.support.lab.ceph_guests import ceph_lab, connected
 from tests.support.lab.thin_host import thin_host
 
 MODULE = "tests.benchmarks.backup_from_storage"
-_KINDS = {"ceph": ("Ceph", RUNS), "thin": ("thin LVM in User-Mode Linux", 1)}  # with the number of runs
+_KINDS = {"ceph": ("Ceph after a restart", RUNS), "thin": ("thin LVM in User-Mode Linux, VM off", 1)}  # and their runs
 Figures = tuple[float, float, float, str]  # our seconds, those of them for the export, restic's, and our last snapshot
 
 
@@ -42,7 +45,7 @@ def measure() -> None:
         subprocess.run([CHECKOUT / "build/target/run.sh", "python", "-m", MODULE, kind], cwd=CHECKOUT, check=True)
 
 
-async def _compare(disk: BackedUpDisk, stream: str, runs: int) -> Figures:
+async def _compare(disk: BackedUpDisk, stream: str, runs: int, *, has_guest: bool) -> Figures:
     """``stream`` is a line of the shell that ends where restic's command begins, and gives it the disk."""
     snapshot, rounds = "", []
 
@@ -66,23 +69,25 @@ async def _compare(disk: BackedUpDisk, stream: str, runs: int) -> Figures:
         ).wall_s
 
     await disk.create(DISK_BYTES, base=os.path.abspath(DISK), base_format="raw", full_copy=True)
-    await disk.start()
+    if has_guest:
+        await disk.start()
     await back_up(0)
     run_restic("--compression=off")  # this one is not measured
     for number in range(1, runs + 1):
         await _change(disk, number)
-        await disk.restart()
+        if has_guest:
+            await disk.restart()
         rounds.append((*await back_up(number), run_restic()))
     ours, export, restic = map(median, zip(*rounds, strict=True))
     return ours, export, restic, snapshot
 
 
 async def _change(disk: BackedUpDisk, seed: int) -> None:
-    data = disk.folder / "data"
+    writes = []
     for offset, length in vm_backup._change_disk(Path(DISK), seed):
-        data.write_bytes(_read(Path(DISK), offset, length))
-        await disk.as_guest(f"write -s {data} {offset} {length}")
-    await disk.as_guest("flush")
+        (data := disk.folder / f"data{len(writes)}").write_bytes(_read(Path(DISK), offset, length))
+        writes.append(f"write -s {data} {offset} {length}")
+    await (disk.as_guest if disk.is_running else disk.as_program)(*writes, "flush")
 
 
 def _on_ceph() -> Figures:
@@ -91,7 +96,7 @@ def _on_ceph() -> Figures:
             disk = CephDisk(drivers, lab.ceph, host.root)
             image = f"{POOL}/{Rbd(disk.path).image}"
             stream = f"rbd -c {lab.ceph.state}/ceph.conf export --no-progress {image} - |"
-            return await _compare(disk, stream, _KINDS["ceph"][1])
+            return await _compare(disk, stream, _KINDS["ceph"][1], has_guest=True)
 
     with ceph_lab(1) as lab, in_network_of((host := lab.hosts[0]).pid):
         host.root.chmod(0o711)
@@ -105,9 +110,9 @@ def _on_thin_lvm() -> Figures:
 
 
 async def _in_thin_host() -> Figures:
-    async with thin.agent(thin.WITH_QEMU) as drivers:
+    async with thin.agent(thin.WITHOUT_QEMU) as drivers:
         disk = thin.ThinDisk(drivers, thin.POOL, thin.ROOT)
-        return await _compare(disk, f"<{disk.path}", _KINDS["thin"][1])
+        return await _compare(disk, f"<{disk.path}", _KINDS["thin"][1], has_guest=False)
 
 
 def _enter(folder: str) -> None:
@@ -123,7 +128,7 @@ def _print(kind: str) -> None:
     vm_backup._run("restic", "init")
     place, runs = _KINDS[kind]
     ours, export, restic, snapshot = _on_ceph() if kind == "ceph" else _on_thin_lvm()
-    label = f"backup on {place} after a restart, 1 % changed; {runs} run{'s' * (runs > 1)}"
+    label = f"backup on {place}, 1 % changed; {runs} run{'s' * (runs > 1)}"
     print_row(label, f"{ours:.1f} s", f"restic: {restic:.1f} s")
     print_row("  of that for snapshot, comparison and export", f"{export:.2f} s")
     print_row("  share of restic's time", ratio(ours, restic), "goal: 0.15x")

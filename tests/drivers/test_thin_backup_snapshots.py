@@ -18,7 +18,9 @@ def failures(request) -> dict[str, str]:
     names = [item.callspec.params["scenario"] for item in request.session.items if item.path == request.path]
     with thin_host(thin_backup_scenarios.POOL_MIB) as host:
         results = host.state / "results.log"
-        host.run_python(thin_backup_scenarios.__name__, results, *names, timeout=600)
+        host.run_python(
+            thin_backup_scenarios.__name__, results, *names, timeout=len(names) * thin_backup_scenarios.SCENARIO_S + 60
+        )
         return dict(map(json.loads, results.read_text().splitlines()))
 
 

@@ -36,6 +36,9 @@ from tests.support.backed_up_disk import (
 )
 
 POOL, POOL_MIB = "/dev/vg-0/tp0", 256
+SCENARIO_S = (
+    200  # a start of QEMU takes 30 s and more here: it reads its monitor byte by byte, and system calls are slow
+)
 ROOT = Path("/run/node")
 RECORDS = ROOT / "var/lib/girginosvm/backup-snapshots"
 WITH_QEMU, WITHOUT_QEMU = "qemu:///system", "test:///default"
@@ -60,11 +63,6 @@ class ThinDisk(BackedUpDisk):
     def address(self) -> str:
         """Like ``dd``, the program ignores the locks of QEMU."""
         return "json:" + json.dumps({"file": {"driver": "host_device", "filename": self.path, "locking": "off"}})
-
-    async def start(self) -> None:
-        """The guest is paused, since its firmware would keep the only core of this host busy."""
-        await super().start()
-        await self.drivers._connection.call_separately("testing", lambda c: c.lookupByUUIDString(self.vm).suspend())
 
     async def grow(self, size_bytes: int) -> None:
         await lvm_growth.grow(self.path, size_bytes)
@@ -189,7 +187,7 @@ SCENARIOS = (
 async def failure_of(scenario) -> str:
     try:
         async with (
-            asyncio.timeout(200),
+            asyncio.timeout(SCENARIO_S),
             agent(WITH_QEMU if scenario in WITH_GUEST else WITHOUT_QEMU) as drivers,
             removed_afterwards(disk := ThinDisk(drivers, POOL, ROOT)),
         ):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.simulation.walk import drivers
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_migrations import add_data_disk, failure, held, until
 
@@ -48,7 +49,10 @@ def test_wrong_or_cancelled_move_changes_nothing():
 
 
 @pytest.mark.parametrize("fault", ["failing", "fatal"])
-def test_fault_at_each_call_of_the_host_leaves_the_old_disk_or_the_new_one(fault):
+def test_fault_at_each_call_of_the_host_leaves_the_old_disk_or_the_new_one(fault, monkeypatch):
+    """The calls of the network's reconcilers, which run meanwhile, do not count: all faults could hit them."""
+    monkeypatch.setattr(drivers, "_REPEATED", (*drivers._REPEATED, "filter.", "connections."))
+
     async def sequence(run):
         await add_data_disk(run)
         state, has_moved = run.cluster.node("h1").host.state, set()

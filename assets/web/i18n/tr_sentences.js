@@ -4,7 +4,7 @@ export default {
   // Why a backup has read all data.
   "the repository has no earlier backup to build on": "depoda temel alınacak önceki bir yedek yok",
   "the node has no list of the changes since the previous backup": "düğümde önceki yedekten bu yana yapılan değişikliklerin listesi yok",
-  "the disk is replicated, and its VM has not run in one QEMU since the previous backup": "disk replike ediliyor ve VM önceki yedekten bu yana aynı QEMU içinde çalışmadı",
+  "the disk is replicated, and its VM was off, restarted or moved since the previous backup": "disk replike ediliyor ve VM önceki yedekten bu yana kapalı kaldı, yeniden başlatıldı veya taşındı",
   "the previous backup is incomplete at the destination, or contradicts the list of changes": "önceki yedek hedefte eksik veya değişiklik listesiyle çelişiyor",
   "the size of the disk has changed": "diskin boyutu değişti",
   "the pool is too full to keep a snapshot between backups": "havuz, yedekler arasında anlık görüntü tutamayacak kadar dolu",

@@ -9,6 +9,7 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.features.backup.vm_backup import storage_snapshots
 from girginosvm.hypervisor.backup.snapshots.fake import FakeSnapshotStore
 from girginosvm.hypervisor.backup.snapshots.store import POOL_IS_FULL
+from girginosvm.state.reader import Reader
 from tests.simulation.walk.sequences import step
 from tests.simulation.walk.test_backups import back_up, backups, outcome, with_destination
 from tests.simulation.walk.test_shared_pools import with_shared_vm
@@ -111,3 +112,16 @@ async def test_replicated_disk_on_thin_lvm_keeps_no_snapshot(run):
     await step(run, "PrepareVm", vm="db", target="h2")
     await back_up(run, "db")
     assert (reason(run).startswith("the disk is replicated"), await snapshot_count(run)) == (True, 0)
+
+
+@with_destination
+async def test_snapshot_on_thin_lvm_is_deleted_in_a_cluster_with_a_lower_level(run):
+    await backed_up_vm(run, "thin")
+    load = storage_snapshots._load
+
+    def load_at_level_4(reader, context):
+        with patch.object(Reader, "level", 4):
+            return load(reader, context)
+
+    with patch.object(storage_snapshots, "_load", load_at_level_4):
+        assert await snapshot_count(run) == 0

@@ -109,6 +109,18 @@ async def test_snapshot_is_deleted_if_its_disk_leaves_right_after_the_backup(kee
     assert (await keeper.trim(POOL, {}), await count(store)) == (False, 0)
 
 
+async def test_shared_disk_that_was_left_out_for_one_round_is_looked_at_again(keeper, store, monkeypatch):
+    async def survey_as_on_ceph(pool, paths, survey=store.survey):
+        return {path: names for path, names in (await survey(pool, paths)).items() if path in paths}
+
+    await back_up(keeper, 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "survey", survey_as_on_ceph)
+        assert [await keeper.trim(POOL, wanted) for wanted in (WANTED, {}, WANTED)] == [True, False, True]
+        await keeper.trim(POOL, {PATH: frozenset()})
+    assert await count(store) == 0
+
+
 async def test_snapshot_that_cannot_be_deleted_keeps_no_other_one(keeper, store, monkeypatch):
     remove = store.remove
 

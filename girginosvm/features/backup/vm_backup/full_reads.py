@@ -9,7 +9,7 @@ from girginosvm.core.backup.vm_jobs import WrittenBackup
 from girginosvm.core.storage.disks import is_drbd_device
 
 _FIRST: Final = "the repository has no earlier backup to build on"
-_REPLICATED: Final = "the disk is replicated, and its VM has not run in one QEMU since the previous backup"
+_REPLICATED: Final = "the disk is replicated, and its VM was off, restarted or moved since the previous backup"
 _NO_LIST: Final = "the node has no list of the changes since the previous backup"
 _UNFIT: Final = "the previous backup is incomplete at the destination, or contradicts the list of changes"
 

@@ -10,7 +10,7 @@ from girginosvm.core.storage.disks import is_drbd_device_sql
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.features.replication.shared_disks.records import awaited_clients, waiting_vms
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.watches import own_vms
+from girginosvm.features.shared.watches import own_vm_columns, own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.vm.records import disks_of
@@ -40,7 +40,13 @@ def disks_with_snapshots(reader: Reader, context: NodeContext, vm: str) -> list[
     return [disk.n for disk in disks if kind_of(get_pool(reader, disk.pool).path).compares_snapshots]
 
 
-@since(level=5, before=lambda *_: {})
+def _pools_without_snapshots(reader: Reader, _context: NodeContext) -> dict[str, Wanted]:
+    """A host can bring snapshots from a cluster with a higher level."""
+    kinds = {pool: kind_of(pool) for pool in reader.column("SELECT DISTINCT path FROM pool ORDER BY path")}
+    return {pool: {} for pool, kind in kinds.items() if kind.compares_snapshots and kind.reach != "cluster"}
+
+
+@since(level=5, before=_pools_without_snapshots)
 def _load(reader: Reader, context: NodeContext) -> dict[str, Wanted]:
     """Return for each pool the destinations for which each disk of this node may have a snapshot.
 
@@ -61,7 +67,7 @@ class SnapshotReconciler:
     """Watches the space of a pool for as long as this node has snapshots in it."""
 
     name = "backup_snapshots"
-    watched_tables = ("disk_kept", *own_vms("backup_run"))
+    watched_tables = ("disk_kept", own_vm_columns("node"), *own_vms("backup_run"))
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

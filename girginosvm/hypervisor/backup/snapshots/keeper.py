@@ -120,7 +120,7 @@ class SnapshotKeeper:
             except BaseException:
                 self._touched |= touched
                 raise
-        self._kept[pool] = known
+        self._kept[pool] = {path: kept for path, kept in known.items() if kept or path in wanted}
         if errors:
             raise errors[0]
         return any(known.values())

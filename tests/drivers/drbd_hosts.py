@@ -15,6 +15,16 @@ from tests.support.lab.remote_replicas import RemoteReplicas, start_service
 
 BLOCK = 4096
 SLOW_SYNC_MIB = 6
+DRBD_VERSION = 9 if os.environ.get("DRBDLAB_MODULES") else 8
+
+
+def attach_commands(resource: str, minor: int, device: str) -> str:
+    """The lines of a shell that make a resource with one disk and no other host, without the driver."""
+    metadata, peers, node = ("v09", "1", "0") if DRBD_VERSION == 9 else ("v08", "", "")
+    return f"""drbdmeta --force {minor} {metadata} {device} internal create-md {peers}
+drbdsetup new-resource {resource} {node}
+drbdsetup new-minor {resource} {minor} 0
+drbdsetup attach {minor} {device} {device} internal"""
 
 
 class DrbdReplicaHost(ReplicaHost):
@@ -85,7 +95,7 @@ class DrbdReplicaHosts(ReplicaHosts):
     """Two virtual hosts."""
 
     directory = "/srv/disks"
-    reverses_resyncs = bool(os.environ.get("DRBDLAB_MODULES"))
+    reverses_resyncs = is_version_9 = DRBD_VERSION == 9
 
     def __init__(self, machines: KernelHosts) -> None:
         super().__init__()
@@ -104,7 +114,7 @@ class DrbdReplicaHosts(ReplicaHosts):
     def slow_sync(self, spec: ReplicaSpec, *, slow: bool) -> None:
         """Write data that a resync has to copy, and limit its rate. In DRBD 9 each host has its own limit."""
         for host in (self.first, self.second):
-            command = "peer-device-options" if os.environ.get("DRBDLAB_MODULES") else "disk-options"
+            command = "peer-device-options" if DRBD_VERSION == 9 else "disk-options"
             rate = f"--c-max-rate={'250k' if slow else '100M'}"
             host.machine.run("drbdadm", "-c", f"/run/girginosvm/drbd/{spec.vm}.conf", command, rate, spec.vm)
         if slow:

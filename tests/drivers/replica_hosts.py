@@ -14,7 +14,7 @@ from girginosvm.core.host.replica_types import ObservedReplica, ReplicaDisk, Rep
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
-from girginosvm.hypervisor.fake.replica_link import ReplicaLink
+from girginosvm.hypervisor.fake.replica_link import FakeCopy, ReplicaLink
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.storage_drivers import Replicas
@@ -96,6 +96,7 @@ class ReplicaHosts(ABC):
     first: ReplicaHost
     second: ReplicaHost
     directory: str
+    is_version_9: bool
     reverses_resyncs = True  # for a copy that discards its data, as DRBD 9 does
 
     def __init__(self) -> None:
@@ -180,10 +181,17 @@ class FakeReplicaHosts(ReplicaHosts):
 
     directory = "/srv/disks"
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, is_version_9: bool = False) -> None:
         super().__init__()
+        self.is_version_9 = is_version_9
         self.first = FakeReplicaHost(ReplicaNode("n1", 0, "192.0.2.1"), directory)
         self.second = FakeReplicaHost(ReplicaNode("n2", 1, "192.0.2.2"), directory)
+
+    async def create(self, vm: str) -> tuple[ReplicaSpec, ReplicaSpec]:
+        with ReplicaLink(vm).edit() as resource:
+            resource.is_version_9 = self.is_version_9
+            resource.copies[self.first.node.id] = FakeCopy()  # a resource without copies is not saved
+        return await super().create(vm)
 
     def cut(self, spec: ReplicaSpec) -> None:
         with ReplicaLink(spec.vm).edit() as resource:

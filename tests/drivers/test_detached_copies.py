@@ -9,11 +9,13 @@ import pytest
 from girginosvm.core.host.replica_types import ReplicaSpec
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
 from tests.drivers.replica_hosts import FakeReplicaHosts, ReplicaHost, ReplicaHosts
-from tests.drivers.test_replicas import are_equal, code_of, equal_copies, is_connected
+from tests.drivers.test_replicas import are_equal, code_of, equal_copies, is_connected, is_off
 from tests.support.lab.kernel_host import KernelHosts
 
 
-@pytest.fixture(scope="module", params=["fake", pytest.param("drbd", marks=[pytest.mark.lab, pytest.mark.soak])])
+@pytest.fixture(
+    scope="module", params=["fake", "fake-9", pytest.param("drbd", marks=[pytest.mark.lab, pytest.mark.soak])]
+)
 def hosts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ReplicaHosts]:
     if request.param == "drbd":
         with KernelHosts(2) as machines:
@@ -22,7 +24,7 @@ def hosts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     with pytest.MonkeyPatch.context() as patch:
         directory = tmp_path_factory.mktemp("replicas")
         patch.setattr("tempfile.tempdir", str(directory))
-        yield FakeReplicaHosts(directory)
+        yield FakeReplicaHosts(directory, is_version_9=request.param == "fake-9")
 
 
 async def detach(host: ReplicaHost, other: ReplicaHost, spec: ReplicaSpec) -> None:
@@ -32,17 +34,30 @@ async def detach(host: ReplicaHost, other: ReplicaHost, spec: ReplicaSpec) -> No
 
 
 @pytest.mark.parametrize("older", [0, 1])
-async def test_copy_that_lacks_writes_is_attached_only_after_the_other_one(hosts: ReplicaHosts, older: int) -> None:
+async def test_copy_that_lacks_writes_is_used_only_after_the_other_one(hosts: ReplicaHosts, older: int) -> None:
     async with equal_copies(hosts, "on both") as specs:
         vm, pair, newer = specs[0].vm, (hosts.first, hosts.second), 1 - older
         await detach(pair[older], pair[newer], specs[older])
         await hosts.first.write(specs[0], "on one")
-        await detach(pair[newer], pair[older], specs[newer])
+        if hosts.is_version_9 and pair[older] is hosts.first:
+            await hosts.second.fail_disk(specs[1])
+            await hosts.first.wait_for(vm, is_off, "the end of the connection")
+            await hosts.first.replicas.reconnect(vm)
+            await hosts.first.wait_for(vm, lambda replica: replica.peer_disk == "missing", "the connection")
+        else:
+            await detach(pair[newer], pair[older], specs[newer])
         with pytest.raises(OSError, match="Input/output error"):
             await hosts.first.write(specs[0], "on none")
-        assert await code_of(pair[older].replicas.ensure(specs[older])) == "replica-failed"
-        refused = await pair[older].wait_for(vm, lambda replica: replica.disk == "missing", "the refusal")
-        assert not refused.has_failed
+        if hosts.is_version_9 and pair[older] is hosts.second:
+            await hosts.second.replicas.ensure(specs[1])
+            await hosts.first.wait_for(vm, lambda replica: replica.peer_disk == "outdated", "the unused copy")
+            assert not (await hosts.second.observe(vm)).is_compared
+        else:
+            assert await code_of(pair[older].replicas.ensure(specs[older])) == "replica-failed"
+            refused = await pair[older].wait_for(vm, lambda replica: replica.disk == "missing", "the refusal")
+            assert not refused.has_failed
+        with pytest.raises(OSError, match=r"Input/output error|No data available"):
+            await hosts.first.read(specs[0])
         await pair[newer].replicas.ensure(specs[newer])
         await pair[older].wait_for(vm, lambda replica: replica.is_usable, "the newer copy")
         await pair[older].replicas.ensure(specs[older])

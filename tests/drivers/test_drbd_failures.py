@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from girginosvm.hypervisor.drbd.kernel_module import MODULE_OPTIONS
-from tests.drivers.drbd_hosts import BLOCK, DrbdReplicaHosts
+from tests.drivers.drbd_hosts import BLOCK, DRBD_VERSION, DrbdReplicaHosts
 from tests.support.lab.kernel_host import KernelHosts
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
@@ -79,6 +79,27 @@ async def test_copies_that_full_pools_have_detached_return_with_their_data_only_
     assert read(hosts.first, specs[0], 4) == "one-copy"
 
 
+async def test_primary_without_a_disk_continues_when_the_full_pool_of_the_other_host_has_space_again(hosts):
+    """DRBD 9 gives up the connection when it loses the last copy. The node then connects again, and so does the
+    driver on the other host when it has attached that copy."""
+    vm, specs = await create_protected_disk(hosts)
+    shell(hosts.first, FILL, check=False)
+    assert write(hosts.first, specs[0], 4, "one-copy")
+    await hosts.first.wait_for(vm, lambda replica: replica.disk == "missing", "the detach of the first copy")
+    shell(hosts.second, FILL, check=False)
+    assert not write(hosts.first, specs[0], 8, "no-copy")
+    for host in (hosts.first, hosts.second):
+        shell(host, "rm /srv/disks/fill.*")
+    await hosts.second.wait_for(vm, lambda replica: replica.disk == "missing", "the detach of the second copy")
+    alone = await hosts.first.wait_for(vm, lambda replica: not replica.is_usable, "the news of the detach")
+    assert alone.connection == ("off" if DRBD_VERSION == 9 else "connected")
+    await hosts.first.replicas.reconnect(vm)
+    await hosts.first.wait_for(vm, lambda replica: replica.is_connected, "the connection")
+    await hosts.second.replicas.ensure(specs[1])
+    await hosts.first.wait_for(vm, lambda replica: replica.is_usable, "the newer copy")
+    assert (read(hosts.first, specs[0], 4), write(hosts.first, specs[0], 8, "with-space")) == ("one-copy", True)
+
+
 async def test_disconnect_on_the_host_of_a_protected_vm_outdates_the_standby_copy(hosts):
     """Fails if the standby copy is not outdated within 60 s of `drbdadm disconnect` on the primary."""
     vm, _ = await create_protected_disk(hosts)
@@ -104,6 +125,9 @@ async def test_standby_copy_is_up_to_date_without_a_flushed_write_after_both_hos
     """DRBD acknowledges a flush before the other node has completed it. This is the last test: a host stays off."""
     vm, specs = await create_protected_disk(hosts)
     await hosts.second.wait_for(vm, lambda replica: replica.was_connected, "the comparison")
+    await hosts.first.open_disk(specs[0])  # as a guest does; DRBD 9 waits for the other node at the last close
+    # Before the first write to each 4 MiB, DRBD 9 flushes its activity log on the standby node too, and waits for that.
+    assert write(hosts.first, specs[0], 5, "nearby")
     shell(hosts.second, "sync")
     table = "0 262144 delay /dev/vdb 0 0 /dev/vdb 0 0 /dev/vdb 0 30000"  # read, write, and flush with a delay in ms
     shell(hosts.second, f"dmsetup reload pool --table '{table}'; dmsetup resume --noudevsync pool")

@@ -16,14 +16,14 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.parsing.units import MIB
-from tests.drivers.drbd_hosts import DrbdReplicaHosts
+from tests.drivers.drbd_hosts import DRBD_VERSION, DrbdReplicaHost, DrbdReplicaHosts
 from tests.drivers.replica_hosts import DISK_BYTES, FakeReplicaHosts, ReplicaHost, ReplicaHosts
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.manual.lines import lines_for
 from tests.support.node_processes import REPO
 
 
-@pytest.fixture(scope="module", params=["fake", pytest.param("drbd", marks=pytest.mark.lab)])
+@pytest.fixture(scope="module", params=["fake", "fake-9", pytest.param("drbd", marks=pytest.mark.lab)])
 def hosts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ReplicaHosts]:
     """Two hosts for all tests."""
     if request.param == "drbd":
@@ -33,7 +33,7 @@ def hosts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     with pytest.MonkeyPatch.context() as patch:
         directory: Path = tmp_path_factory.mktemp("replicas")
         patch.setattr("tempfile.tempdir", str(directory))
-        yield FakeReplicaHosts(directory)
+        yield FakeReplicaHosts(directory, is_version_9=request.param == "fake-9")
 
 
 def are_equal(replica: ObservedReplica) -> bool:
@@ -109,6 +109,7 @@ async def code_of(action: object) -> str:
 async def test_hosts_can_replicate(hosts: ReplicaHosts) -> None:
     assert await hosts.first.replicas.problem() == ""
     if isinstance(hosts, DrbdReplicaHosts):  # the manual's line finds the resource through the file of the package
+        assert await hosts.first.replicas.version() == DRBD_VERSION
         machine, (line,) = hosts.first.machine, lines_for("drbd")
         machine.run("tee", "/etc/drbd.d/girginosvm.res", stdin=(REPO / "packaging/rpm/girginosvm.res").read_text())
         async with equal_copies(hosts) as (spec, _):
@@ -189,6 +190,21 @@ async def test_fencing_suspends_writes_until_they_are_resumed(hosts: ReplicaHost
         assert (replica.fencing, replica.suspended) == (False, False)
 
 
+async def test_copy_with_fencing_does_not_become_the_primary_without_the_other_one(hosts: ReplicaHosts) -> None:
+    """The former source of a migration has fencing on for a moment."""
+    async with equal_copies(hosts) as (first, _):
+        vm, one = first.vm, hosts.first
+        await one.replicas.set_fencing(vm, enabled=True)
+        hosts.cut(first)
+        await one.wait_for(vm, lambda replica: not is_connected(replica), "the end of the connection")
+        assert await code_of(one.replicas.promote(vm)) == "replica-refused"
+        await one.replicas.set_fencing(vm, enabled=False)
+        await one.replicas.promote(vm)
+        await one.write(first, "alone")
+        hosts.restore(first)
+        await one.wait_for(vm, is_synced, "the end of the resync")
+
+
 @pytest.mark.parametrize("is_cut", [False, True])
 async def test_forced_disconnect_stops_the_writer_and_leaves_its_last_write(hosts: ReplicaHosts, is_cut: bool) -> None:
     """With ``is_cut`` the other host answers no more, which DRBD may or may not have noticed."""
@@ -220,24 +236,40 @@ async def test_forced_disconnect_stops_the_writer_and_leaves_its_last_write(host
     assert await code_of(other.replicas.disconnect("unknown")) == "replica-missing"
 
 
-async def test_new_primary_whose_disk_fails_before_its_first_write_refuses_the_old_copy(hosts: ReplicaHosts) -> None:
-    """Writes to that copy would be overwritten when the failed disk returns, because it counts as newer."""
+@pytest.mark.parametrize("has_written", [False, True])
+async def test_new_primary_whose_disk_fails_uses_no_copy_that_counts_as_older(
+    hosts: ReplicaHosts, has_written: bool
+) -> None:
+    """Writes to that copy would be overwritten when the failed disk returns. DRBD 9 counts the copy as older only after
+    the first write. Before that it uses the copy, and the failed disk is the one that catches up."""
     async with equal_copies(hosts, "acknowledged") as (first, second):
-        vm, one, other = first.vm, hosts.first, hosts.second
+        vm, one, other, last = first.vm, hosts.first, hosts.second, "acknowledged"
         await one.replicas.demote(vm)
         await other.replicas.disconnect(vm)
         await other.replicas.promote(vm)
+        if has_written:
+            await other.write(second, last := "written alone")
         await other.fail_disk(second)
         await one.replicas.reconnect(vm)
         await other.replicas.reconnect(vm)
-        await other.wait_for(vm, is_off, "the refusal")
-        assert not (await other.observe(vm)).is_usable
-        await other.replicas.ensure(second)
-        await wait_for_split_brain(hosts, vm)  # the old copy has begun a generation for that primary
-        await one.replicas.reconnect(vm, discard_own_data=True)
-        await other.replicas.reconnect(vm)
+        if hosts.is_version_9 and not has_written:
+            await other.wait_for(vm, lambda replica: replica.is_usable, "the other copy")
+            await other.write(second, last := "written to the other copy")
+            await other.replicas.ensure(second)
+        elif hosts.is_version_9:
+            if isinstance(other, DrbdReplicaHost):  # both keep trying, so only the kernel's log shows the refusal
+                other.machine.run("sh", "-c", f"until dmesg | grep -q '{vm}.*does not match my exposed'; do :; done")
+            assert not (await other.observe(vm)).is_usable
+            await other.replicas.ensure(second)
+        else:
+            await other.wait_for(vm, is_off, "the refusal")
+            assert not (await other.observe(vm)).is_usable
+            await other.replicas.ensure(second)
+            await wait_for_split_brain(hosts, vm)  # the old copy has begun a generation for that primary
+            await one.replicas.reconnect(vm, discard_own_data=True)
+            await other.replicas.reconnect(vm)
         await other.wait_for(vm, are_equal, "equal copies")
-        assert await other.read(second) == "acknowledged"
+        assert await other.read(second) == last
 
 
 async def test_disk_grows_while_primary(hosts: ReplicaHosts) -> None:

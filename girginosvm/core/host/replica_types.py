@@ -88,6 +88,14 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
     was_connected: bool = False
     discards: bool = False
 
+    def with_pending_connections(self) -> ObservedReplica:
+        """Return this state with each connection that is off as one that is being made."""
+        peers = tuple(
+            msgspec.structs.replace(peer, connection="connecting") if peer.connection == "off" else peer
+            for peer in self.peers
+        )
+        return msgspec.structs.replace(self, peers=peers)
+
     def find_disk(self, number: int) -> ObservedDisk | None:
         """Return the disk with this number, or None if the resource does not have it on this host."""
         return next((disk for disk in self.disks if disk.number == number), None)

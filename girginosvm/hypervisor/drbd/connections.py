@@ -54,6 +54,19 @@ async def reconnect(resources: Resources, vm: str, *, discard_own_data: bool = F
         marker.unlink(missing_ok=True)
 
 
+async def offer_attached_copy(resources: Resources, vm: str) -> None:
+    """Let a primary without a disk compare the copy that this host has just attached, by a new connection.
+
+    DRBD 9 leaves such a copy `consistent`, and so unused, even if it has every write. It compares only in a handshake.
+    """
+    spec, resource = await resources.require(vm)
+    replica = status.describe(spec, resource)
+    if replica.disk == "consistent" and replica.peer_disk == "missing" and replica.peers[0].primary:
+        with resources.renewal(vm):
+            check(spec, await resources.drbdadm(vm, "disconnect", "--force", vm))
+            check(spec, await resources.drbdadm(vm, "connect", vm))
+
+
 async def _renew_connections(resources: Resources, spec: ReplicaSpec, resource: status.ResourceStatus) -> None:
     """Delete and create the connections. DRBD 9 keeps ``--discard-my-data`` through a disconnect."""
     for node in spec.nodes:

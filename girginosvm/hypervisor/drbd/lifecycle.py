@@ -10,7 +10,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaSpec
-from girginosvm.hypervisor.drbd import backing, kernel_module, net_options, status, volumes
+from girginosvm.hypervisor.drbd import backing, connections, kernel_module, net_options, status, volumes
 from girginosvm.hypervisor.drbd.resources import Applied, Resources, check
 from girginosvm.hypervisor.process import run
 
@@ -95,6 +95,8 @@ async def _adjust(resources: Resources, spec: ReplicaSpec, version: int) -> None
     # DRBD 8.4 does all the rest for a copy that is alone, and then reports that.
     if len(spec.nodes) > 1 or "without knowing my peer" not in result.err:
         check(spec, result)
+    if version >= 9 and resource is not None:
+        await connections.offer_attached_copy(resources, spec.vm)
     resources.write(spec, complete=True)
 
 

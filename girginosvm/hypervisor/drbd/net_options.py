@@ -11,9 +11,7 @@ a second, before it authenticates again.
 
 from __future__ import annotations
 
-import contextlib
 import shlex
-from collections.abc import Iterator
 
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.hypervisor.drbd import status
@@ -36,7 +34,7 @@ async def set_two_primaries(resources: Resources, spec: ReplicaSpec, *, allowed:
         check(spec, await resources.drbdadm(vm, "net-options", option, vm))
     elif state == "connecting" or vm in resources.owed_connections:
         resources.owed_connections.add(vm)
-        with _renewal(resources, vm):
+        with resources.renewal(vm):
             await _drop(resources, spec)
             check(spec, await resources.drbdadm(vm, "connect", option, vm))
     resources.owed_connections.discard(vm)
@@ -48,22 +46,12 @@ async def adjust(resources: Resources, spec: ReplicaSpec) -> ProcessResult:
     planned = await resources.drbdadm(vm, "--dry-run", "adjust", vm)
     change = next((line for line in planned.out.splitlines() if line.split()[1:2] == ["net-options"]), "")
     if change and await _connection_state(spec) != "connected":
-        with _renewal(resources, vm):
+        with resources.renewal(vm):
             await _drop(resources, spec)
             return await resources.drbdadm(vm, "adjust", vm)  # it makes the connection again
     if change:
         check(spec, await run("drbdsetup", *shlex.split(change)[1:], timeout_s=DRBDADM_TIMEOUT_S))
     return await resources.drbdadm(vm, "adjust", vm)
-
-
-@contextlib.contextmanager
-def _renewal(resources: Resources, vm: str) -> Iterator[None]:
-    """Keep the connection from being observed as `off`, which the cluster takes for copies that differ."""
-    resources.renewals[vm] += 1
-    try:
-        yield
-    finally:
-        resources.renewals[vm] += 1
 
 
 async def _connection_state(spec: ReplicaSpec) -> str:

@@ -25,16 +25,8 @@ async def describe_all(resources: Resources) -> tuple[ObservedReplica, ...]:
     renewed = {vm for vm, count in resources.renewals.items() if count % 2 or count != before[vm]}
     ours = ((vm, resources.applied(vm)) for vm in sorted(found))
     replicas = (_describe(resources, applied, found[vm]) for vm, applied in ours if applied is not None)
-    return tuple(_still_connecting(replica) if replica.vm in renewed else replica for replica in replicas)
-
-
-def _still_connecting(replica: ObservedReplica) -> ObservedReplica:
-    """A connection that is dropped only to get new options has not given up."""
-    peers = tuple(
-        msgspec.structs.replace(peer, connection="connecting") if peer.connection == "off" else peer
-        for peer in replica.peers
-    )
-    return msgspec.structs.replace(replica, peers=peers)
+    # A connection that is dropped only to be made again has not given up.
+    return tuple(replica.with_pending_connections() if replica.vm in renewed else replica for replica in replicas)
 
 
 def _describe(resources: Resources, applied: Applied, resource: status.ResourceStatus) -> ObservedReplica:

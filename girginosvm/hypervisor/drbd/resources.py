@@ -8,10 +8,12 @@ The files are in a directory that is empty after a boot: ``<vm>.res`` for drbdad
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 import socket
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -63,6 +65,15 @@ class Resources:
         if applied is None or resource is None:
             raise HostError("replica-missing", f"DRBD on this host has no resource {vm}")
         return applied.spec, resource
+
+    @contextlib.contextmanager
+    def renewal(self, vm: str) -> Iterator[None]:
+        """Keep the connection from being observed as `off`, which the cluster takes for copies that differ."""
+        self.renewals[vm] += 1
+        try:
+            yield
+        finally:
+            self.renewals[vm] += 1
 
     def has_fencing(self, vm: str) -> bool:
         """Return whether fencing may be on."""

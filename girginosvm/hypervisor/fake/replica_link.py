@@ -57,6 +57,8 @@ class FakeCopy(msgspec.Struct):
     has_crashed: bool = False  # its host has failed as the primary, and no resync has followed
     has_met_peer: bool = False  # it has been connected since it came up
     is_only_consistent: bool = False  # its host has failed with fencing on, so the other one may have taken over
+    owes_generation: bool = False  # it has become the primary alone, and has not written since
+    is_distrusted: bool = False  # it is outdated only as long as its host stays on
 
     def is_older_than(self, generation: str) -> bool:
         """Return whether this copy lacks a generation of the data."""
@@ -65,7 +67,7 @@ class FakeCopy(msgspec.Struct):
     def attach(self) -> None:
         """Use the volume again after an error, in the state that its metadata has."""
         self.disk = INCONSISTENT if not self.history else OUTDATED if self.is_marked else UP_TO_DATE
-        self.is_marked = self.is_refused = False
+        self.is_marked = self.is_refused = self.is_distrusted = False
 
 
 class FakeResource(msgspec.Struct):
@@ -79,6 +81,10 @@ class FakeResource(msgspec.Struct):
     A refused handshake makes both hosts give up, except those in ``keep_trying``, as when the other one closes the
     connection first. With ``retries_conflicts``, both keep trying if a primary would be overwritten, as DRBD 9 does.
     The hosts in ``blocked`` reach no other one.
+
+    Where neither version is the harder one, ``is_version_9`` chooses. DRBD 9 begins the generation of a lone primary
+    only at its first write. Its primary without a disk gives up the connection when the other copy fails, but not
+    when it refuses that copy. And its secondary attaches a copy that lacks writes, without using it.
     """
 
     copies: dict[str, FakeCopy] = {}
@@ -92,6 +98,7 @@ class FakeResource(msgspec.Struct):
     keep_trying: list[str] = []
     retries_conflicts: bool = False
     blocked: list[str] = []
+    is_version_9: bool = False
 
     def is_connected(self, node: str, other: str) -> bool:
         """Return whether these two copies are connected."""
@@ -125,14 +132,30 @@ class FakeResource(msgspec.Struct):
     def detach(self, node: str) -> None:
         """Stop using the volume of a copy, as DRBD does after an error."""
         copy, peers = self.copies[node], self.peers(node)
+        was_current = copy.disk == UP_TO_DATE
         others_continue = any(each.primary for each in (copy, *peers)) and any(p.disk == UP_TO_DATE for p in peers)
         copy.disk, copy.is_marked = MISSING, copy.is_marked or (self.marks_failed_copies and others_continue)
+        for peer in peers if self.is_version_9 and was_current else ():
+            if peer.primary and peer.disk != UP_TO_DATE:
+                peer.connects = False
 
     def forget_peer(self, node: str, peer: str) -> None:
         """Free the place of another host's copy. DRBD 9 then no longer knows its data as an older state of its own."""
         copy, other = self.copies[node], self.copies.get(peer)
         if other is not None and other.history and other.history[-1] in copy.history[1:-1]:
             copy.history = [name for name in copy.history if name != other.history[-1]]
+
+    def attach(self, node: str) -> None:
+        """Use the volume of a copy again, unless it lacks writes that its host has seen, and no other copy has them."""
+        copy = self.copies[node]
+        is_old = copy.is_older_than(copy.exposed) and not self.current_copies(node)
+        copy.is_refused = is_old and (copy.primary or not self.is_version_9)
+        if not copy.is_refused:
+            copy.attach()
+        if is_old and copy.disk == UP_TO_DATE and any(peer.primary for peer in self.peers(node)):
+            copy.disk, copy.is_distrusted = OUTDATED, True
+        if not self.accepts_attached(node):
+            copy.disk, copy.is_refused = MISSING, True
 
     def accepts_attached(self, node: str) -> bool:
         """Return whether DRBD keeps a copy that was just attached. It does not drop a connection for that."""
@@ -154,10 +177,11 @@ class FakeResource(msgspec.Struct):
         current = self.current_copies(node)
         if not current:
             return False
-        if any(
+        if (own.owes_generation and not self.peers(node)) or any(
             copy.disk == MISSING and copy.history[-1:] == current[0].history[-1:] for copy in (own, *self.peers(node))
         ):
             self.begin_generation(node)
+        own.owes_generation = False
         for copy in current:
             copy.flushed, copy.content = None if copy is own else copy.content, content
         for copy in (own, *self.peers(node)):
@@ -184,6 +208,8 @@ class FakeResource(msgspec.Struct):
                 copy.has_met_peer = False
                 copy.primary = copy.two_primaries = copy.discards = copy.fencing = copy.suspended = False
                 copy.exposed = ""
+                if copy.is_distrusted and copy.disk == OUTDATED:
+                    copy.disk = UP_TO_DATE
                 if copy.flushed is not None:
                     copy.content, copy.flushed, copy.has_lost_cache = copy.flushed, None, True
         for pair in combinations(sorted(self.copies), 2):
@@ -240,6 +266,8 @@ class FakeResource(msgspec.Struct):
             return False
         if copy.exposed in ("", peer.history[-1]):
             return False
+        if self.is_version_9:  # both keep trying
+            return True
         copy.connects = False
         if peer.is_older_than(copy.exposed):
             self.begin_generation(peer_node)  # which has seen a primary without a disk before the refusal

@@ -81,12 +81,9 @@ class FakeReplicas:
             if not copy.up or copy.link != link:
                 copy.up, copy.connects, copy.link = True, True, link
             if copy.disk == MISSING:
-                copy.connects = True
-                copy.is_refused = copy.is_older_than(copy.exposed) and not resource.current_copies(spec.node)
-                if not copy.is_refused:
-                    copy.attach()
-                if not resource.accepts_attached(spec.node):
-                    copy.disk, copy.is_refused = MISSING, True
+                resource.attach(spec.node)
+                # drbdadm(8) of DRBD 9 connects last, and not at all after a refusal.
+                copy.connects |= not (copy.is_refused and resource.is_version_9)
             _set_disks(copy, spec)
             for node in sorted(_peers(before) - {spec.node, *(each.id for each in spec.nodes)}):
                 resource.settle()
@@ -168,13 +165,18 @@ class FakeReplicas:
                 raise HostError("replica-refused", f"another host writes to the disks of {vm}")
             if copy.new_disks and not force:
                 raise HostError("replica-refused", f"this host has no up-to-date copy of a new disk of {vm}")
+            if copy.fencing and not peers and len(spec.nodes) > 1:  # DRBD 9 refuses that also with force
+                raise HostError("replica-refused", f"nothing has fenced the other copy of the disks of {vm}")
             if copy.is_only_consistent and len(spec.nodes) > 1 and not force:
                 raise HostError("replica-refused", f"another host may have taken the disks of {vm} over")
+            copy.owes_generation = False
             if not any(each.disk == UP_TO_DATE for each in (copy, *peers)):
                 if not force or copy.disk == MISSING:
                     raise HostError("replica-refused", f"this host has no up-to-date copy of the disks of {vm}")
                 copy.disk = UP_TO_DATE
                 resource.begin_generation(spec.node)
+            elif not peers and resource.is_version_9 and not copy.is_only_consistent:
+                copy.owes_generation = True
             elif not peers or len(peers) + 1 < len(spec.nodes):
                 resource.begin_generation(spec.node)
             copy.primary, copy.flushed, copy.discards, copy.is_only_consistent = True, None, False, False

@@ -185,6 +185,31 @@ def test_only_copy_takes_the_vm_over_after_link_and_host_have_failed():
     simulate(scenario)
 
 
+@pytest.mark.parametrize("fault", ["first-power", "first-isolated"])
+@pytest.mark.parametrize("is_version_9", [True, False])
+def test_disk_that_fails_between_a_takeover_and_the_first_write_loses_nothing(is_version_9, fault):
+    """Fails if a write is lost, also when DRBD 9 lets the guest continue on the old node's copy, which is to be
+    overwritten."""
+
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        resource = cluster.links[vm].read()
+        resource.is_version_9 = is_version_9
+        FAULTS[fault](cluster)
+        break_disk(cluster.second)
+        await cluster.wait_until(lambda: resource.copies[SECOND].primary and disks(cluster, vm)[1] == "missing")
+        before = cluster.acknowledged[vm]
+        cluster.set_cuts(())
+        cluster.first.start()
+        await cluster.run_for(40)
+        assert (cluster.acknowledged[vm] > before) == (is_version_9 and fault == "first-power"), cluster.describe()
+        cluster.second.lose_power()
+        await cluster.run_for(2)
+        await check_recovery(cluster, vm)
+
+    simulate(scenario)
+
+
 def test_copy_that_has_failed_unnoticed_by_its_node_is_not_promoted_without_force():
     async def scenario(cluster):
         vm = await cluster.create_vm()
@@ -268,9 +293,11 @@ def test_vm_whose_only_current_copy_is_lost_can_be_forced_to_use_the_old_one_whe
 
 
 @pytest.mark.parametrize("order", [("first", "second"), ("second", "first")])
-def test_guest_continues_by_itself_when_full_pools_have_space_again(order):
+@pytest.mark.parametrize("is_version_9", [True, False])
+def test_guest_continues_by_itself_when_full_pools_have_space_again(is_version_9, order):
     async def scenario(cluster):
         vm, nodes = await cluster.create_vm(), [getattr(cluster, name) for name in order]
+        cluster.links[vm].read().is_version_9 = is_version_9
         for node in nodes:
             fill_pool(node)
             await cluster.run_for(5)
@@ -286,16 +313,39 @@ def test_guest_continues_by_itself_when_full_pools_have_space_again(order):
     simulate(scenario)
 
 
-def test_standby_copy_that_has_missed_writes_of_a_protected_vm_takes_nothing_over():
+@pytest.mark.parametrize("own_fault", [break_disk, fill_pool])
+def test_guest_without_own_disk_continues_each_time_that_the_other_pool_has_space_again(own_fault):
+    """DRBD 9 gives up the connection, although the copies do not differ."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
+        cluster.links[vm].read().is_version_9 = True
+        own_fault(cluster.first)
+        await cluster.run_for(5)
+        for _ in range(2):
+            fill_pool(cluster.second)
+            await cluster.run_for(5)
+            assert (disks(cluster, vm), cluster.answering(vm)) == (["missing", "missing"], [])
+            repair_disk(cluster.second)
+            await check_writes(cluster, vm)
+        assert not cluster.value("SELECT 1 FROM event WHERE kind = 'vm.copies-differ'")
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("is_version_9", [False, True])
+def test_standby_copy_that_has_missed_writes_of_a_protected_vm_takes_nothing_over(is_version_9):
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.links[vm].read().is_version_9 = is_version_9
         cluster.first.kill("agent")  # so the VM stays protected
         fill_pool(cluster.second)
         await cluster.run_for(3)
         cluster.first.lose_power()
         repair_disk(cluster.second)
         await cluster.run_for(30)
-        assert disks(cluster, vm)[1] == "missing"  # DRBD knows that it is old, but only until a boot
+        # DRBD 8.4 knows that it is old, but only until a boot.
+        assert (disks(cluster, vm)[1], cluster.answering(vm)) == ("up-to-date" if is_version_9 else "missing", [])
         cluster.second.lose_power()
         cluster.second.start()
         await cluster.run_for(40)

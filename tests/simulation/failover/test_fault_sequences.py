@@ -98,7 +98,7 @@ def test_fault_right_after_the_vm_is_given_away_keeps_promises(procedure, fault)
     Interruption(fault, steps.index("CompleteMigration") + 1).check(partial(run_procedure, procedure))
 
 
-async def cause_random_faults(cluster):
+async def cause_random_faults(cluster, *, is_version_9=False):
     (vm, network), random = await create_vm_with_two_interfaces(cluster), cluster.random
     requests = (
         *(MigrateVm(vm=vm), MigrateVm(vm=vm), ArmHa(), ArmHa(), DisarmHa(), EndHold(vm=vm), RecoverReplicas()),
@@ -106,6 +106,7 @@ async def cause_random_faults(cluster):
     )
 
     cluster.links[vm].read().marks_failed_copies = True  # see the limits in docs/development/failover.md
+    cluster.links[vm].read().is_version_9 = is_version_9
     local_vm = await cluster.create_vm("local", replicated=False)
 
     def send_request():
@@ -163,3 +164,9 @@ async def cause_random_faults(cluster):
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
 def test_random_faults_keep_promises(seed):
     assert len(planned_moves.simulate(cause_random_faults, seed)) == 1
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
+def test_random_faults_keep_promises_with_drbd_9(seed):
+    assert len(planned_moves.simulate(partial(cause_random_faults, is_version_9=True), seed)) == 1

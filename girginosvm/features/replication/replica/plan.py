@@ -131,6 +131,7 @@ class LocalState(msgspec.Struct):
     attempt: int = -1
     reconnects: int = 0  # in this attempt
     next_reconnect_ms: int = 0
+    has_reconnected: bool = False  # since the copies were last connected
     may_discard: bool = False  # the log has confirmed that, and the copies have not been connected since
     planned: tuple[Step, ...] = ()
     waits_for_quorum: bool = False
@@ -170,6 +171,14 @@ def plan(
 def changes_lease(steps: tuple[Step, ...]) -> bool:
     """Return whether one of these steps changes or removes the lease."""
     return any(isinstance(step, protection.SetLease | protection.CloseInterfaces | Remove) for step in steps)
+
+
+def as_reported(observed: ObservedReplica | None, steps: tuple[Step, ...]) -> ObservedReplica | None:
+    """Return a copy as the log is to see it. The log takes a connection that is off for copies that differ, which a
+    primary without a disk knows only when it has tried again."""
+    if observed is None or not (observed.primary and observed.disk == "missing" and Reconnect(False) in steps):
+        return observed
+    return observed.with_pending_connections()
 
 
 def _has_old_connection(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> bool:
@@ -225,7 +234,7 @@ def _plan_deletion(desired: DesiredReplica, observed: ObservedReplica | None) ->
 def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> tuple[Step, ...]:
     """Change the resource, or attach a disk. A disk that has failed stays detached until there is a reason to try it.
 
-    The order of the two nodes does not matter: DRBD refuses a copy that lacks writes until the other one is attached.
+    The order of the two nodes does not matter: DRBD uses no copy that lacks writes until the other one is attached.
     """
     if observed.is_connected and _must_keep_connection(desired, observed, state):
         return ()
@@ -235,6 +244,10 @@ def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: Lo
     refuses_other = observed.primary and desired.was_detached and any(p.connection == "off" for p in observed.peers)
     if (desired.is_forced and not observed.is_usable) or (refuses_other and desired.is_stopping):
         return (TakeDown(), Ensure())
+    # DRBD 9 also gives up when the other copy fails too. This host then has no way to the last writes.
+    is_cut_off = observed.primary and desired.has_vm and observed.connection == "off"
+    if is_cut_off and (not state.has_reconnected or desired.attempt != state.attempt):
+        return (Reconnect(False),)
     is_requested = desired.attempt != state.applied_attempt and desired.attach_requested is not False
     return (Ensure(),) if is_requested or not observed.has_failed or state.failure is Failure.WAS_FULL else ()
 

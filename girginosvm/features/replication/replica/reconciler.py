@@ -138,8 +138,10 @@ class ReplicaReconciler:
                         queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
                 elif vm not in active:
                     state.failure = None
-                if replica is not None and replica.is_connected and vm not in active:
-                    state.may_discard = state.has_untried_addresses = False
+                if replica is not None and replica.is_connected:
+                    state.has_reconnected = False
+                    if vm not in active:
+                        state.may_discard = state.has_untried_addresses = False
                 steps = plans.plan(desired, replica, lease, state, now_ms)
                 if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                     queue.cancel(vm)  # a guest may be waiting for the new steps
@@ -151,7 +153,8 @@ class ReplicaReconciler:
                         self._problems.pop(vm, None)
                 problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
                 is_idle = not steps and vm not in active
-                self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue, is_idle=is_idle)
+                reported = plans.as_reported(replica, (*steps, *state.planned))
+                self._report_if_changed(desired, reported, problem, rows.reports.get(vm), queue, is_idle=is_idle)
                 is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
                 if is_changing or now_ms < state.next_reconnect_ms:  # there may be no event
                     waits_s.append(_CHECK_INTERVAL_S)

@@ -76,6 +76,7 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
             await replicas.reconnect(vm, discard_own_data=discard)
             state.reconnects = state.reconnects + 1 if state.attempt == desired.attempt else 1
             state.attempt, state.two_primaries, state.may_discard = desired.attempt, None, discard
+            state.has_reconnected = True
             delay_s = retry_delay_s(state.reconnects, first_s=1, max_s=60)
             state.next_reconnect_ms = context.clock.monotonic_ms() + int(delay_s * 1000)
         case plans.ConfirmKept(is_current):

@@ -10,22 +10,20 @@ from typing import NamedTuple
 import pytest
 
 from girginosvm.core.host.disk_types import ScanOrder
+from tests.drivers.drbd_hosts import attach_commands
 from tests.support.disk_bench import FAST, THIN, DiskNode, FakeHardware, Hardware, part_of, problems
 from tests.support.feature_engine import Engine
 from tests.support.lab.disk_host import DiskHost
 from tests.support.lab.kernel_host import KernelHosts
 
-_MORE_VOLUMES = """
+_MORE_VOLUMES = f"""
 vgcreate wide /dev/vdb /dev/vdc
 lvcreate --size 8M --name second wide /dev/vdc
 lvcreate --virtualsize 8M --name sparse data-vg/thin
 modprobe --all loop drbd
 truncate -s 16M "$0/replica.raw"
 loop=$(losetup --find --show "$0/replica.raw")
-drbdmeta --force 7 v08 $loop internal create-md
-drbdsetup new-resource r7
-drbdsetup new-minor r7 7 0
-drbdsetup attach 7 $loop $loop internal
+{attach_commands("r7", 7, "$loop")}
 """
 
 

@@ -76,6 +76,7 @@ REASONS = {
     "self._run_checks": "the checks of doctor read the database and the host, and change nothing",
     "hand_over_before_stop": "a leader that is killed during it is replaced by an election, as at any other time",
     "self._changes.get": IN_PROCESS,
+    "self._released.wait": IN_PROCESS,
     "self._applied_index.advance": IN_PROCESS,
     "self._applied_index.wait_for": IN_PROCESS,
     "self._applied_index.wait_past": IN_PROCESS,

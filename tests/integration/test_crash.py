@@ -29,6 +29,7 @@ from tests.e2e.test_import_networks import ISOLATION_FAILPOINTS
 from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
 from tests.integration.test_backup_copies import BACKUP_COPY_FAILPOINT
+from tests.integration.test_backup_snapshot_kills import NOTE_FAILPOINTS, TRIM_FAILPOINTS
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_cluster_comparison import REPLACEMENT_FAILPOINTS
@@ -130,6 +131,8 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *START_ORDER_FAILPOINTS,
         *FREEZE_FAILPOINTS,
         *BACKUP_FAILPOINTS,
+        *TRIM_FAILPOINTS,
+        *NOTE_FAILPOINTS,
         *EXPORT_FAILPOINTS,
         *ISO_FAILPOINTS,
         *VM_RESTORE_FAILPOINTS,

@@ -154,7 +154,7 @@ class LibvirtDiskExports:
         self._files.create(spec)
         active = self._active[spec.vm] = _Active()
         taken: dict[str, TakenSnapshot] = {}
-        if spec.snapshot_disks:  # before the moment: a comparison can take long, and nobody watches the scratch files
+        if spec.snapshot_disks:  # before the moment: during a long comparison the scratch files would grow unchecked
             recording = await self._call(spec.vm, "beginning a backup", partial(self._record_in_guest, spec=spec))
             taken = await self._take_snapshots(spec, recording)
         export, gaps = await self._call(spec.vm, "beginning a backup", partial(self._begin_in_guest, spec=spec))

@@ -188,7 +188,7 @@ def test_only_copy_takes_the_vm_over_after_link_and_host_have_failed():
 @pytest.mark.parametrize("fault", ["first-power", "first-isolated"])
 @pytest.mark.parametrize("is_version_9", [True, False])
 def test_disk_that_fails_between_a_takeover_and_the_first_write_loses_nothing(is_version_9, fault):
-    """Fails if a write is lost, also when DRBD 9 lets the guest continue on the old node's copy, which is to be
+    """Fails if a write is lost, even when DRBD 9 lets the guest continue on the old node's copy, which is to be
     overwritten."""
 
     async def scenario(cluster):

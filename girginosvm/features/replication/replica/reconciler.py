@@ -210,7 +210,7 @@ class ReplicaReconciler:
             await asyncio.sleep(_QUORUM_RETRY_S)
             return
         except PreconditionFailed:
-            # The log has changed since the plan, as by the end of a migration. That is no problem of the copy, and
+            # The log has changed since the plan, as by the end of a migration. The copy is intact, so this
             # must not end a request that waits for it.
             raise
         except Exception as error:  # bugs, too: a request that waits for this copy has to end

@@ -85,7 +85,7 @@ class SnapshotKeeper:
     async def finish(self, vm: str, destination: str, *, succeeded: bool) -> None:
         """Let the snapshots of an export take the place of those before, or leave them to ``trim``.
 
-        After a success, the snapshot of the previous backup is of no use, also if a disk has got no new one."""
+        After a success, the snapshot of the previous backup is of no use, even if a disk has got no new one."""
         notes = self._new_notes.pop(vm, {})
         try:
             for path in list(self._in_use.get(vm, ())) if succeeded else ():

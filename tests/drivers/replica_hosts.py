@@ -62,7 +62,7 @@ class ReplicaHost(ABC):
 
     @abstractmethod
     async def fail_disk(self, spec: ReplicaSpec) -> None:
-        """Let DRBD detach this copy, as after an error of its disk."""
+        """Detach this copy by force. After a real error DRBD 9 also begins a new generation, which is kinder."""
 
     async def interrupt_ensure(self, vm: str) -> None:  # noqa: B027 - the fake changes everything at once
         """Leave the resource as when the service was killed just before the end of ``ensure``."""

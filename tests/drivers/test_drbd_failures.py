@@ -100,6 +100,38 @@ async def test_primary_without_a_disk_continues_when_the_full_pool_of_the_other_
     assert (read(hosts.first, specs[0], 4), write(hosts.first, specs[0], 8, "with-space")) == ("one-copy", True)
 
 
+async def test_copy_that_an_error_has_detached_gets_later_writes_also_when_it_is_attached_on_a_secondary(hosts):
+    """After a detach by hand, DRBD 9.3.3 would take both copies for equal here. The error is that of a read, so that no
+    write begins a new generation of the data before the connection is made again."""
+    vm, specs = await create_protected_disk(hosts)
+    primary, standby = hosts.second, hosts.first
+    await standby.replicas.set_fencing(vm, enabled=False)
+    await standby.replicas.demote(vm)
+
+    async def connect_again(is_reached):
+        for host in (standby, primary):
+            await host.replicas.reconnect(vm)
+        await primary.wait_for(vm, is_reached, "the other copy")
+
+    await primary.replicas.promote(vm)
+    await primary.replicas.disconnect(vm)
+    assert write(primary, specs[1], 0, "alone")
+    await connect_again(lambda replica: replica.is_in_sync)
+    reload = "dmsetup reload pool --table '0 262144 {}'; dmsetup resume --noudevsync pool"
+    shell(primary, f"modprobe dm-flakey; {reload.format('flakey /dev/vdb 0 0 1000 1 error_reads')}")
+    assert read(primary, specs[1], 0) == "alone"
+    await primary.wait_for(vm, lambda replica: replica.disk == "missing", "the detach")
+    shell(primary, reload.format("linear /dev/vdb 0"))
+    await primary.replicas.disconnect(vm)
+    await connect_again(lambda replica: replica.is_usable)
+    assert write(primary, specs[1], 0, "later")
+    await primary.replicas.demote(vm)
+    await primary.replicas.ensure(specs[1])
+    await primary.wait_for(vm, lambda replica: replica.is_in_sync, "equal copies")
+    await primary.replicas.promote(vm)
+    assert read(primary, specs[1], 0) == "later"
+
+
 async def test_disconnect_on_the_host_of_a_protected_vm_outdates_the_standby_copy(hosts):
     """Fails if the standby copy is not outdated within 60 s of `drbdadm disconnect` on the primary."""
     vm, _ = await create_protected_disk(hosts)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import uuid
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 
@@ -270,6 +270,28 @@ async def test_new_primary_whose_disk_fails_uses_no_copy_that_counts_as_older(
             await other.replicas.reconnect(vm)
         await other.wait_for(vm, are_equal, "equal copies")
         assert await other.read(second) == last
+
+
+async def test_detached_disk_gets_the_writes_of_a_primary_that_has_connected_without_it(hosts: ReplicaHosts) -> None:
+    """DRBD 9.3.3 begins no generation for those writes if the primary has begun the present one alone."""
+    async with equal_copies(hosts, "first") as (first, _):
+        vm, one, other = first.vm, hosts.first, hosts.second
+
+        async def connect_again(is_reached: Callable[[ObservedReplica], bool]) -> None:
+            await other.replicas.reconnect(vm)
+            await one.replicas.reconnect(vm)
+            await one.wait_for(vm, is_reached, "the other copy")
+
+        await one.replicas.disconnect(vm)
+        await one.write(first, "written alone")
+        await connect_again(are_equal)
+        await one.fail_disk(first)
+        await one.replicas.disconnect(vm)
+        await connect_again(lambda replica: replica.is_usable)
+        await one.write(first, "written to the other copy")
+        await one.replicas.ensure(first)
+        await one.wait_for(vm, is_synced, "equal copies")
+        assert await one.read(first) == "written to the other copy"
 
 
 async def test_disk_grows_while_primary(hosts: ReplicaHosts) -> None:

@@ -88,6 +88,8 @@ async def _adjust(resources: Resources, spec: ReplicaSpec, version: int) -> None
         if not is_attached and await backing.is_new(disk, devices[disk.number]):
             peers = [f"--max-peers={_COPIES_OF_METADATA}"] if version >= 9 else []
             check(spec, await resources.drbdadm(spec.vm, "create-md", *peers, f"{spec.vm}/{disk.number}"))
+        elif version >= 9 and resource is not None and resource.is_served_by_peer(disk.number):
+            await volumes.mark_as_behind(spec, disk, devices[disk.number])
     if version < 9 and resource is not None and resource.connections:
         result = await net_options.adjust(resources, spec)
     else:

@@ -38,6 +38,14 @@ class ResourceStatus(msgspec.Struct):
         """Return whether DRBD uses the backing volume of a disk."""
         return _DISK_STATES.get(self.disks.get(disk, {}).get("disk", "Diskless")) != "missing"
 
+    def is_served_by_peer(self, disk: int) -> bool:
+        """Return whether this host is the primary, and has a disk's data only in the other host's current copy."""
+        return (
+            self.resource.get("role") == "Primary"
+            and not self.is_attached(disk)
+            and "up-to-date" in self.states_of_copies(disk)
+        )
+
     def states_of_copies(self, disk: int) -> set[str]:
         """Return the states that a disk has on this host and on the other one."""
         own = self.disks.get(disk, {}).get("disk", "Diskless")

@@ -12,13 +12,15 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_size import backing_bytes
-from girginosvm.core.host.replica_types import ReplicaDisk
+from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaSpec
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.drbd import backing
+from girginosvm.hypervisor.drbd.resources import check
 from girginosvm.hypervisor.drbd.status import ResourceStatus
 from girginosvm.hypervisor.process import run, run_checked
 
 _EXTENT_BYTES: Final = 4 * MIB  # by default, LVM rounds a volume up to a multiple of this
+_NOT_CONSISTENT: Final = "::::0:0"  # keeps the four generations, and clears the flags "consistent" and "up to date"
 
 
 async def fit(disk: ReplicaDisk, resource: ResourceStatus | None) -> ReplicaDisk:
@@ -38,6 +40,17 @@ async def fit(disk: ReplicaDisk, resource: ResourceStatus | None) -> ReplicaDisk
     if 0 < last_bytes < disk.size_bytes and volume_bytes < backing_bytes(disk.size_bytes):
         return msgspec.structs.replace(disk, size_bytes=0)
     return msgspec.structs.replace(disk, size_bytes=max(disk.size_bytes, last_bytes))
+
+
+async def mark_as_behind(spec: ReplicaSpec, disk: ReplicaDisk, device: str) -> None:
+    """Mark a detached volume of DRBD 9 as inconsistent, so that it gets the blocks that the other host has noted.
+
+    DRBD 9.3.3 can begin no new generation for the writes of a primary that has connected without a disk. It would then
+    take both copies for equal. ``drbdmeta invalidate`` would copy, and so allocate, all blocks.
+    """
+    other = next(node for node in spec.nodes if node.id != spec.node)
+    metadata = (f"--node-id={other.number}", str(disk.minor), "v09", device, "internal")
+    check(spec, await run("drbdmeta", "--force", *metadata, "set-gi", _NOT_CONSISTENT))
 
 
 async def erase_former_metadata(disk: ReplicaDisk, old_bytes: int, new_bytes: int) -> None:

@@ -108,11 +108,18 @@ def _start_members(center: Node, folder: Path, count: int) -> subprocess.Popen[b
 
 
 def _wait_for_members(node: Node, count: int) -> None:
-    def is_complete() -> bool:
-        time.sleep(0.1)  # the answer is long, and asking should not slow the node down
-        return sum(member["state"] == "member" for member in node.call("GET", "/v1/membership")["members"]) == count
+    """Wait as long as their number grows. One process replays the log for all observers, which takes minutes."""
+    joined = 0
 
-    node.wait_until(is_complete, f"{count} members")
+    def has_grown() -> bool:
+        nonlocal joined
+        time.sleep(0.1)  # the answer is long, and asking should not slow the node down
+        before = joined
+        joined = sum(member["state"] == "member" for member in node.call("GET", "/v1/membership")["members"])
+        return joined > before
+
+    while joined < count:
+        node.wait_until(has_grown, f"more than {joined} of {count} members")
 
 
 def _fill(nodes: list[Node], folder: Path) -> None:

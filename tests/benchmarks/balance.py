@@ -26,9 +26,9 @@ from girginosvm.features.vm.vm.queries import ShowVm
 from girginosvm.state import sqlite
 from girginosvm.state.reader import ReaderPool
 from tests.benchmarks import project_pages
-from tests.benchmarks.large_database import copy_rows_in
 from tests.benchmarks.result_table import format_latencies, format_range, print_row, ratio
 from tests.support.balance_week import NODES, STRATEGIES, VM_COUNT, Cluster, make_week
+from tests.support.copied_vms import copy_rows_in
 from tests.support.feature_engine import ADMIN, NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.node_records import add_node, add_pool
@@ -45,7 +45,7 @@ def _fill(engine: Engine) -> str:
         add_node(engine, f"node{number}", memory_gb=512)
         add_pool(engine, f"node{number}", free_gb=10_000)
     vm = run_vm(engine, "first", node="node0", memory_mb=4096)
-    copy_rows_in(engine.path, last=_VM_COUNT - 1, anti_affinity="iif(k % 20 < 4, 'group' || (k / 20), '')")
+    copy_rows_in(engine.path, 1, _VM_COUNT - 1, anti_affinity="iif(k % 20 < 4, 'group' || (k / 20), '')")
     with contextlib.closing(sqlite.open_writer(engine.path)) as db:
         db.execute(f"UPDATE vm SET node = 'node' || (substr(name, 6) % {_NODE_COUNT}) WHERE node = 'elsewhere'")
     return vm

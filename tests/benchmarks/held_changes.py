@@ -20,8 +20,9 @@ from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.state.fingerprint import HeldState
-from tests.benchmarks.large_database import VM_COUNT, copy_rows_in
+from tests.benchmarks.large_database import VM_COUNT
 from tests.benchmarks.result_table import print_row
+from tests.support.copied_vms import copy_rows_in
 from tests.support.feature_engine import FACTS, NODE, Engine
 
 # A schema change of a later level, which gives each VM a row in a new table with an index.
@@ -43,7 +44,7 @@ def _fill(engine: Engine) -> None:
     image = engine.furnish()
     pool, network = (engine.reader.value(f"SELECT id FROM {table}") for table in ("pool", "network"))
     engine.run(CreateVm(name="m0", image=image, pool=pool, network=network))
-    copy_rows_in(engine.path, last=VM_COUNT - 1)
+    copy_rows_in(engine.path, 1, VM_COUNT - 1)
 
 
 def _raise_level(engine: Engine, level: int) -> tuple[float, float]:

@@ -11,36 +11,12 @@ import http.client
 import json
 import statistics
 import time
-from pathlib import Path
 
-from girginosvm.state import sqlite
 from tests.benchmarks.result_table import print_row
-from tests.support.fleet import refresh_vm_list
+from tests.support.copied_vms import copy_rows_in
 from tests.support.node_processes import Node, UnixConnection
 
 VM_COUNT = 100_000
-_VM_ID_COLUMNS = {
-    "vm": "id",
-    "vm_disk": "vm",
-    "vm_nic": "vm",
-    "vm_found": "vm",
-    "usage_interval": "object",
-    "operation": "subject_id",
-}
-_COPY_ID = "printf('%08x-0000-4000-8000-%012x', k, k)"
-# SQL expressions for columns that differ in each copy.
-_COPY_EXPRESSIONS = {
-    **dict.fromkeys(_VM_ID_COLUMNS.values(), _COPY_ID),
-    "generation": "1",
-    "name": "'crowd' || k",
-    "created_index": "created_index + k",
-    "path": "path || k",
-    "mac": "printf('%012x', k)",
-    "tap": "'gvm' || k",
-    "power": "CASE k % 10 WHEN 0 THEN 'on' ELSE power END",
-    "node": "'elsewhere'",
-    "state": "CASE k % 10 WHEN 0 THEN 'running' ELSE state END",
-}
 
 
 def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions: str) -> None:
@@ -49,36 +25,6 @@ def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions
     `expressions` are SQL for further columns that differ.
     """
     copy_rows_in(node.root / "var/lib/girginosvm/db/state.db", first, last, **expressions)
-
-
-def copy_rows_in(database: Path, first: int = 1, last: int = VM_COUNT, **expressions: str) -> None:
-    """Do the work of `copy_vm_rows` in this file."""
-    expressions |= _COPY_EXPRESSIONS
-    db = sqlite.open_writer(database)
-    try:
-        template_id = str(sqlite.fetch_all(db, "SELECT id FROM vm ORDER BY created_index, id LIMIT 1")[0]["id"])
-        with db:
-            for table, key in _VM_ID_COLUMNS.items():
-                if not db.table_exists("main", table):  # it is of a later feature level
-                    continue
-                columns = [
-                    row["name"] for row in sqlite.fetch_all(db, f"SELECT name FROM pragma_table_info('{table}')")
-                ]
-                values = ", ".join(expressions.get(column, column) for column in columns)
-                db.execute(
-                    f"WITH RECURSIVE c(k) AS (SELECT {first} UNION ALL SELECT k + 1 FROM c WHERE k < {last}) "
-                    f"INSERT INTO {table} SELECT {values} FROM {table}, c WHERE {key} = ?",
-                    (template_id,),
-                )
-            if db.table_exists("main", "vm_list"):
-                # Otherwise the next command would complete these rows, for all copies at once.
-                db.execute("DELETE FROM usage_change; UPDATE vm_owner SET since_index = 1 WHERE since_index = 0")
-                refresh_vm_list(db)
-            if db.table_exists("main", "availability_change"):
-                db.execute("DELETE FROM availability_change")
-        db.execute("pragma wal_checkpoint(truncate)").fetchall()
-    finally:
-        db.close()
 
 
 def measure_inventory(node: Node) -> None:

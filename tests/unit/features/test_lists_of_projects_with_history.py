@@ -20,6 +20,7 @@ from girginosvm.features.tenants.self_service.routes.history import ListOwnEvent
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.power import StopVm
 from girginosvm.state import sqlite
+from tests.support.copied_vms import copy_rows_in
 from tests.support.long_history import HistoryCluster
 
 PAGE = 10
@@ -100,6 +101,23 @@ def test_no_list_reads_more_with_ten_times_the_history(cluster: HistoryCluster) 
         before = after
     assert len(before) > 90
     assert growing == GROWING.keys()
+
+
+def test_lists_of_teams_and_tenants_do_not_read_all_vms(cluster: HistoryCluster) -> None:
+    def add_vms(project: str, first: int, last: int) -> None:
+        owner = f"(SELECT customer FROM project p WHERE p.name = '{project}')"
+        copy_rows_in(cluster.engine.path, first, last, project=f"'{project}'", customer=owner)
+
+    def growing_with(project: str, first: int) -> set[tuple[str, str]]:
+        before = count_steps(cluster)
+        add_vms(project, first, first + 2700)
+        return {key for key, steps in count_steps(cluster).items() if steps > 1.5 * before[key] + 100}
+
+    add_vms("acme", 1, 300)
+    add_vms("beta", 301, 600)
+    with_foreign_vms = {key for key in growing_with("beta", 1000) if key[0] != "administrator"}
+    assert with_foreign_vms == {("team", "ListImages")}  # it counts the disks on each image
+    assert {("team", "ListVms"), ("administrator", "ListVms")} & growing_with("acme", 5000) == set()
 
 
 def all_pages(cluster: HistoryCluster, who: str, query: Any) -> list[str]:

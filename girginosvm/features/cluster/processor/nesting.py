@@ -15,8 +15,9 @@ from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.state.records import Database
 
 _OF_VMS: Final = """SELECT vm.id, o.options ->> 'nested' AS choice, ifnull(p.cpu_model, '') AS model
-  FROM vm LEFT JOIN vm_option o ON o.vm = vm.id LEFT JOIN vm_processor p ON p.vm = vm.id
-  WHERE vm.id IN (SELECT value FROM json_each(?)) AND NOT vm.adopted ORDER BY vm.id"""
+  FROM json_each(?) chosen CROSS JOIN vm ON vm.id = chosen.value
+  LEFT JOIN vm_option o ON o.vm = vm.id LEFT JOIN vm_processor p ON p.vm = vm.id
+  WHERE NOT vm.adopted ORDER BY chosen.rowid"""
 
 
 def default_nesting(db: Database) -> bool | None:
@@ -32,7 +33,7 @@ def nesting_of(db: Database, vm: str) -> bool | None:
 
 def nesting_among(db: Database, vms: Sequence[str]) -> dict[str, bool]:
     """Return whether each of these VMs has it from its next start on. Adopted VMs are left out: they keep their own."""
-    default, rows = default_nesting(db), db.all(_OF_VMS, (msgspec.json.encode(vms).decode(),))
+    default, rows = default_nesting(db), db.all(_OF_VMS, (msgspec.json.encode(sorted(vms)).decode(),))
     return {
         row["id"]: has_nesting(row["model"], default if row["choice"] is None else bool(row["choice"])) for row in rows
     }

@@ -114,7 +114,7 @@ repeat-on-%:
 	@sed 's/^/UNSTABLE, passed only when repeated alone: /' .cache/failed-tests
 
 compile:
-	@PY=$(PY) nice -n 5 build/compile.sh cache > .compile.out 2>&1 || { cat .compile.out; exit 1; }
+	@nice -n 5 build/compile.sh cache > .compile.out 2>&1 || { cat .compile.out; exit 1; }
 
 demo: tools-of-demo ## three hosts, one cluster, a VM on each, panel on https://127.0.0.1:1997; HOSTS=1|3|5
 	@$(PY) -m tests.support.lab.demo up $(or $(HOSTS),3)
@@ -147,7 +147,7 @@ pictures: tools ## renew the pictures of the panel in docs/images; ONLY="overvie
 	@$(PY) -m tests.support.pictures $(ONLY)
 
 exe: tools ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)
-	@PY=$(PY) nice -n 10 build/compile.sh
+	@nice -n 10 build/compile.sh
 
 bench: tools ## the figures, beside what they are compared with; ONLY=move,failover runs some, and ONLY=help lists them
 	@ONLY=$(ONLY) $(PY) -m tests.benchmarks
@@ -193,6 +193,6 @@ record: tools ## record which code the tests of make test run, for CHANGED=1; MI
 
 lock: ## write the lock files from requirements/*.in (needs uv)
 	@for name in run dev build client; do \
-	  uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-annotate \
+	  uv pip compile -q --universal --upgrade --python-version "$$(cat .python-version)" --generate-hashes --no-emit-index-url --no-annotate \
 	    --custom-compile-command "make lock" requirements/$$name.in -o requirements/$$name.txt || exit 1; \
 	done

@@ -3,10 +3,9 @@
 # Compiled code is kept outside the checkout for all clones; see docs/development/contributing.md.
 #
 #   compile.sh [cache]     with "cache", it ends when the compiled code is kept there
-#   PY=PYTHON  creates the build environment     JOBS=N  compilers at a time     OUT=DIR  instead of dist
+#   JOBS=N  compilers at a time     OUT=DIR  instead of dist
 set -euo pipefail
 cd "$(dirname "$0")/.."
-PY=${PY:-.venv/bin/python}
 out=$(realpath -m "${OUT:-dist}")
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/girginosvm
 keep=5 # builds
@@ -22,21 +21,21 @@ done
 
 # Everything that the compiled code depends on. Panel, help pages and documentation are copied, and cost no compilation.
 mapfile -t sources < <(find girginosvm -name '*.py' | LC_ALL=C sort)
-tools=$("$PY" -c 'import sys, ssl; print(sys.base_prefix, sys.version, ssl.OPENSSL_VERSION)')
 # libvirt-python is compiled in a directory with a random name, which debugging information would contain.
 no_debugging=-g0
-packages=$(digest requirements/build.txt - <<<"$tools $no_debugging")
+packages=$(digest requirements/build.txt .python-version build/release_python.sh - <<<"$no_debugging")
 inputs() { digest "${sources[@]}" build/nuitka.spec build/nuitka_plugin.py - <<<"$packages $(gcc --version)"; }
 key=$(inputs)
 built=$cache/exe-build-$key
 
 # The packages of a node and the compiler, without the tools of the tests.
-environment=$cache/exe-env
+environment=$cache/exe-env python=$cache/exe-python
 create_environment() {
     [ "$(cat "$environment/digest" 2>/dev/null)" != "$packages" ] || return 0
     say "build environment from requirements/build.txt"
     rm -rf "$environment"
-    "$PY" -m venv "$environment"
+    build/release_python.sh "$python"
+    "$python/bin/python3" -m venv "$environment"
     CFLAGS=$no_debugging "$environment/bin/python" -m pip -q --disable-pip-version-check install --no-cache-dir \
         --use-pep517 --require-hashes -r requirements/build.txt
     echo "$packages" >"$environment/digest"
@@ -85,11 +84,19 @@ mkdir "$tree/girginosvm"
 cp -r assets docs "$tree/girginosvm"
 chmod -R u=rwX,go=rX "$tree"
 
+# The hosts have these two in versions that Python cannot use. Under names of their own they hide nothing.
+for library in "$tree"/lib{expat,mpdec}.so.*; do
+    name=${library##*/}
+    private=${name%%.*}-$(digest - <"$library").${name#*.}
+    mv "$library" "$tree/$private"
+    patchelf --set-soname "$private" "$tree/$private"
+    for module in "$tree"/{pyexpat,_decimal}.so; do patchelf --replace-needed "$name" "$private" "$module"; done
+done
 # Libraries inside Python packages have names of their own, with a hash. All others belong to the host.
 bundled=$(find "$tree" -name 'lib*.so.*' ! -name 'libpython3*' ! -regex '.*-[0-9a-f]+\.so[.0-9]*' -printf ' %f')
 [ -z "$bundled" ] || { say "these would hide libraries of the host; exclude them in build/nuitka.spec:$bundled"; exit 1; }
 # Some wheels come with symbols for debugging, which are a fifth of the program's size.
-find "$tree" -name '*.so' -exec sh -c '! objdump -t "$0" | grep -q "^0" || strip --strip-unneeded "$0"' {} \;
+find "$tree" \( -name '*.so' -o -name 'libpython3*' \) -exec sh -c '! objdump -t "$0" | grep -q "^0" || strip --strip-unneeded "$0"' {} \;
 # Debian has both names, AlmaLinux only the second.
 find "$tree" -name '_bz2*.so' -exec patchelf --replace-needed libbz2.so.1.0 libbz2.so.1 {} +
 newest=$(find "$tree" -type f \( -name '*.so*' -o -name '*.bin' \) -exec objdump -T {} + 2>/dev/null |
@@ -98,5 +105,8 @@ newest=$(find "$tree" -type f \( -name '*.so*' -o -name '*.bin' \) -exec objdump
     { say "it needs $newest; AlmaLinux 10 has $max_glibc"; exit 1; }
 mapfile -t modules < <(printf '%s\n' "${sources[@]}" | sed 's|/__init__.py$||; s|\.py$||; s|/|.|g')
 # Away from the sources and without an environment: what is imported now is what was compiled.
-(cd / && env -i PATH=/usr/bin:/bin "$tree/girginosvm.bin" selftest "${modules[@]}")
+# It needs OpenSSL 3.4, which Debian 12 lacks.
+mkdir -p "$python/openssl"
+ln -sf ../lib/lib{ssl,crypto}.so.3 "$python/openssl"
+(cd / && env -i PATH=/usr/bin:/bin LD_LIBRARY_PATH="$python/openssl" "$tree/girginosvm.bin" selftest "${modules[@]}")
 say "$tree ($(du -sh "$tree" | cut -f1), needs $newest)"

@@ -8,7 +8,7 @@
 # not "girginosvm": package data lies in a folder of that name beside it
 --output-filename=girginosvm.bin
 --lto=no
---static-libpython=auto
+--static-libpython=no
 --reproducible=yes
 --update-check=never
 --user-plugin=build/nuitka_plugin.py
@@ -18,6 +18,7 @@
 
 # modules that are imported by a computed name
 --include-package=pyroute2.netlink.rtnl.ifinfmsg.plugins
+--include-package=asyncssh
 --include-package=rich._unicode_data
 --include-module=_cffi_backend
 --include-module=cryptography.x509
@@ -41,7 +42,9 @@
 --noinclude-dlls=libvirt*.so*
 --noinclude-dlls=libssl.so*
 --noinclude-dlls=libcrypto.so*
---noinclude-dlls=libexpat.so*
+--noinclude-dlls=libgcc_s.so*
+--noinclude-dlls=libstdc++.so*
+--noinclude-dlls=libz.so*
 --noinclude-dlls=libffi.so*
 --noinclude-dlls=liblzma.so*
 --noinclude-dlls=libbz2.so*

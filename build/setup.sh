@@ -13,7 +13,7 @@ say() { echo "setup: $*" >&2; }
 
 # README.md names the packages of the demo. gcc and the headers compile libvirt's module for Python.
 packages="libvirt-daemon-system libvirt-clients qemu-system-x86 qemu-utils ovmf nftables iproute2 iputils-ping
-          python3-venv python3-dev gcc pkg-config libvirt-dev binutils cpio e2fsprogs"
+          gcc pkg-config libvirt-dev binutils cpio e2fsprogs"
 programs="libvirtd virsh qemu-img nft cpio"
 requirements=requirements/run.txt
 npm_folders=build/web
@@ -39,7 +39,7 @@ esac
 [ -z "$has_kernel_hosts" ] || packages="$packages drbd-utils kmod xz-utils" programs="$programs drbdadm"
 
 # What a stamp stands for: change one of these and everything below runs again.
-want=$(cat build/setup.sh build/web/copy_libraries.sh requirements/run.txt requirements/dev.txt /etc/os-release \
+want=$(cat .python-version build/setup.sh build/web/copy_libraries.sh requirements/run.txt requirements/dev.txt /etc/os-release \
     build/web/package-lock.json tests/panel/package-lock.json |
     sha256sum | cut -d' ' -f1)
 stamp=.cache/setup-$purpose.stamp
@@ -54,13 +54,17 @@ ready() {
 }
 if ready; then exit 0; fi
 [ "$(id -u)" = 0 ] || { say "needs root to install packages; run the same command as root once"; exit 1; }
+# Neither Debian nor AlmaLinux has these versions, so nothing is installed before both are found.
+python=$("python$(cat .python-version)" -c 'import os, sys; print(os.path.realpath(sys._base_executable))') ||
+    { say "needs python$(cat .python-version) in PATH; uv, pyenv and conda-forge have it"; exit 1; }
+node -e 'process.exit(Number(parseInt(process.versions.node) < process.argv[1]))' "$(cat .node-version)" ||
+    { say "needs Node.js $(cat .node-version) or later in PATH, with npm"; exit 1; }
 mkdir -p .cache
 rm -f .cache/setup-*.stamp # an interrupted run must not count as complete
 
 packages_debian() {
     # virtiofsd is a part of QEMU only in Debian 12.
     [ -z "$has_kernel_hosts" ] || [ "${VERSION_ID:-13}" = 12 ] || packages="$packages virtiofsd"
-    command -v npm >/dev/null || packages="$packages nodejs npm"
     missing=
     for name in $packages; do
         dpkg-query -W -f='${Status}' "$name" 2>/dev/null | grep -q 'ok installed' || missing="$missing $name"
@@ -106,8 +110,8 @@ packages_almalinux() {
     say "AlmaLinux: this path has not been run yet"
     dnf -y -q install dnf-plugins-core epel-release
     dnf config-manager --set-enabled crb
-    dnf -y -q install python3 python3-devel gcc pkgconf-pkg-config libvirt-devel libvirt-daemon libvirt-daemon-kvm \
-        libvirt-client qemu-kvm qemu-img edk2-ovmf iproute nftables iputils util-linux e2fsprogs cpio binutils nodejs npm
+    dnf -y -q install gcc pkgconf-pkg-config libvirt-devel libvirt-daemon libvirt-daemon-kvm \
+        libvirt-client qemu-kvm qemu-img edk2-ovmf iproute nftables iputils util-linux e2fsprogs cpio binutils
     [ "$purpose" = demo ] || dnf -y -q install rpm-build kmod xorriso busybox patchelf ccache openssh-clients \
         openssh-server sudo debootstrap chromium curl jq
 }
@@ -118,16 +122,6 @@ debian) packages_debian ;;
 almalinux) packages_almalinux ;;
 *) say "$ID is not known here; written for Debian 12 and 13, and AlmaLinux 10"; exit 1 ;;
 esac
-
-# The distribution's Python comes first: it is a third faster than one compiled with default options, as by pyenv.
-python=
-for name in /usr/bin/python3 python3.11 python3.12 python3.13 python3; do
-    if "$name" -c 'import sys; raise SystemExit(not (3, 11) <= sys.version_info[:2] < (3, 14))' 2>/dev/null; then
-        python=$name
-        break
-    fi
-done
-[ -n "$python" ] || { say "needs Python 3.11, 3.12 or 3.13"; exit 1; }
 
 # dev.txt has all of run.txt. So the tests add to the environment of a demo, which may be running.
 if [ "$venv" = .venv ]; then

@@ -127,8 +127,9 @@ def _run_daemon(command: str, words: list[str]) -> int:
         del os.environ[name]
         if value is not None:
             os.environ[name] = value
-    # Modules are never freed. Exclude them from garbage collection, and collect less often than the default of every
-    # 700 new objects.
+    # Modules are never freed. Free what their import has left, exclude them from garbage collection, and collect less
+    # often than by default.
+    gc.collect()
     gc.freeze()
     gc.set_threshold(20_000, 20, 20)
     gc.enable()

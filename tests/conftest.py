@@ -7,6 +7,7 @@ With pytest-xdist the workers collect and run the tests, and the first process r
 from __future__ import annotations
 
 import gc
+import zoneinfo
 from collections import Counter
 from collections.abc import Generator
 from pathlib import Path
@@ -20,6 +21,7 @@ from tests.support.lab.machine import IN_TARGET_SYSTEM
 from tests.support.selection import LIST, runs_always, section_of, unused_entries
 
 pytest_plugins = ("tests.support.node_cluster", "tests.support.failed_logs")  # what several folders use
+zoneinfo.reset_tzpath(["/usr/share/zoneinfo"])  # Python may bring another release of the database than the host has
 settings.load_profile("ci")  # Hypothesis's own profile: the same examples in every run, and no limits of time
 
 LEVELS = ("unit", "host", "web", "lab", "build")

@@ -1,12 +1,13 @@
 #!/bin/bash
 # Creates the target system: a Debian 13 in a directory, set up to behave like AlmaLinux 10. Prints that directory.
 #
-# It has libvirt 11, QEMU 10, systemd 257, firewalld, NetworkManager, and Python 3.13 with the packages of the tests.
-# It is kept outside the checkout, for all clones, until this file or the lock file changes. run.sh runs commands in it.
+# It has libvirt 11, QEMU 10, systemd 257, firewalld, NetworkManager, and the Python of the executable with the packages of the tests.
+# It is kept outside the checkout, for all clones, until this file, that Python or the lock file changes. run.sh runs commands in it.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/girginosvm
-digest=$(cat build/target/create.sh requirements/dev.txt | sha256sum | cut -c1-16)
+digest=$({ cat build/target/create.sh build/release_python.sh .python-version requirements/dev.txt; grep -e -dlls= build/nuitka.spec; } |
+    sha256sum | cut -c1-16)
 root=$cache/target-$digest
 mirror=http://deb.debian.org/debian
 packages=(
@@ -15,7 +16,7 @@ packages=(
     systemd systemd-sysv systemd-container dbus udev firewalld network-manager
     iproute2 nftables iputils-ping util-linux kmod procps e2fsprogs lvm2 thin-provisioning-tools drbd-utils
     rpm dnf createrepo-c openssh-client openssh-server sudo ca-certificates curl libcurl4t64 jq git make
-    cpio binutils genisoimage debootstrap patchelf xz-utils python3-venv python3-dev gcc pkg-config libvirt-dev
+    cpio binutils genisoimage debootstrap patchelf xz-utils python3 gcc libc6-dev pkg-config libvirt-dev
     smartmontools mdadm xfsprogs virt-v2v
     # Backups: what the product uses (libguestfs boots a kernel), then servers and other programs for the tests.
     restic rclone libnbd0 fuse3 guestfish linux-image-cloud-amd64 tiny-initramfs
@@ -59,7 +60,8 @@ install_packages() {
     rm -f "$root"/etc/systemd/system/*.wants/ceph*
     copy_network_settings # ca-certificates has replaced the certificates
     cp requirements/dev.txt "$root/opt/requirements.txt"
-    inside python3 -m venv /opt/venv
+    build/release_python.sh "$root/opt/python" /opt/python
+    inside /opt/python/bin/python3 -m venv /opt/venv
     inside /opt/venv/bin/pip install --no-cache-dir --use-pep517 --require-hashes -r /opt/requirements.txt
 }
 

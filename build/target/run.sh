@@ -8,7 +8,7 @@
 set -euo pipefail
 checkout=$(realpath "$(dirname "$0")/../..")
 root=$("$checkout/build/target/create.sh")
-export XDG_CACHE_HOME=${XDG_CACHE_HOME:-$HOME/.cache} MACHINE_PYTHON=${PY:-$checkout/.venv/bin/python}
+export MACHINE_PATH=$PATH XDG_CACHE_HOME=${XDG_CACHE_HOME:-$HOME/.cache} MACHINE_PYTHON=${PY:-$checkout/.venv/bin/python}
 [[ $MACHINE_PYTHON == /* ]] || MACHINE_PYTHON=$PWD/$MACHINE_PYTHON
 
 # pivot_root, not chroot: tests enter mount namespaces, and that would leave a chroot.

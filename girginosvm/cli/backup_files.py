@@ -7,15 +7,13 @@ import os
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from typing import IO, Any, Final, TypeVar
+from typing import IO, Any, Final
 
 from girginosvm.cli import remote, transfers
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError, usage_error
-
-T = TypeVar("T")
 
 _PAUSE_S: Final = 2.0
 
@@ -86,7 +84,7 @@ def new_file(target: str) -> Iterator[IO[bytes]]:
             os.unlink(partial)
 
 
-def _when_open(request: Callable[[], T], console: Console) -> T:
+def _when_open[T](request: Callable[[], T], console: Console) -> T:
     reason = ""
     while True:
         try:

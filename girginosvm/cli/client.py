@@ -107,7 +107,7 @@ class Client:
             connection, response = self._open("GET", "/v1/health", None, {}, timeout=self._timeout_s, has_token=False)
             with contextlib.closing(connection):
                 body = _decode(response.read(_MAX_PROBLEM_BYTES))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         except CliError as error:
             if error.code != "connection-lost":  # that is what a server of another protocol does
@@ -247,14 +247,15 @@ class Client:
         if parts.scheme == "http":
             detail = f"{self._url}: nodes accept TLS connections only, and the token must not be sent unencrypted"
             raise CliError("Unsafe", "url-not-encrypted", detail, hint=f"use https: --url https{self._url[4:]}")
-        import ssl
+
+        from girginosvm.core.system.host_ca import client_context
 
         ca_file: str | None = self._ca or None
         try:
             if self._ca:
-                context = ssl.create_default_context(cadata=_read_certificates(self._ca))
+                context = client_context(cadata=_read_certificates(self._ca))
             else:
-                context = ssl.create_default_context()
+                context = client_context()
                 if self._own_ca and os.path.exists(self._own_ca):
                     ca_file = self._own_ca
                     context.load_verify_locations(ca_file)

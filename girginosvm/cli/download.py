@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import http.client
-import ssl
 import urllib.request
 from typing import Final
 
 from girginosvm.cli.errors import CliError
+from girginosvm.core.system.host_ca import client_context
 
 _TIMEOUT_S: Final = 60
 
@@ -16,7 +16,7 @@ class Download:
     """A download that ends early is an error, so that the node never gets a part of a file as a whole one."""
 
     def __init__(self, url: str) -> None:
-        context = ssl.create_default_context()
+        context = client_context()
         try:
             self._response: http.client.HTTPResponse = urllib.request.urlopen(url, timeout=_TIMEOUT_S, context=context)
         except (OSError, ValueError, http.client.HTTPException) as error:

@@ -19,7 +19,7 @@ from __future__ import annotations
 import re
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import Annotated, Any, ClassVar, Final, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Final, Self
 
 import msgspec
 
@@ -212,10 +212,7 @@ class ListQuery(ListParameters, Query, frozen=True, kw_only=True):
     """A query for one page of a list."""
 
 
-R = TypeVar("R", bound=type[Request])
-
-
-def action(
+def action[R: type[Request]](
     route: str,
     *,
     permission: str,

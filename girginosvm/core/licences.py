@@ -72,7 +72,7 @@ class Licence(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
         try:
             signature = base64.b64decode(self.signature, validate=True)
             Ed25519PublicKey.from_public_bytes(bytes.fromhex(public_key)).verify(signature, _signed_bytes(self.terms))
-        except (InvalidSignature, ValueError):
+        except InvalidSignature, ValueError:
             return False
         return _to_base64(signature) == self.signature  # the last digit has bits that decoding ignores
 
@@ -106,7 +106,7 @@ def read_public_key(text: str) -> str:
 
     try:
         key = load_pem_public_key(text.encode())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if "PRIVATE KEY" in text:
         raise Invalid(

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 import msgspec
 
@@ -120,10 +120,7 @@ class TenantApi(msgspec.Struct, frozen=True, kw_only=True):
     filter_error: ErrorFilter | None = None
 
 
-R = TypeVar("R", bound=type[TenantRequest])
-
-
-def tenant_action(
+def tenant_action[R: type[TenantRequest]](
     route: str,
     *,
     role: TenantRole | None,

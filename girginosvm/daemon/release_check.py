@@ -14,6 +14,7 @@ from girginosvm import __version__
 from girginosvm.core import settings
 from girginosvm.core.errors import Problem, disk_error
 from girginosvm.core.logger import Logger
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.root import resolve_root
 from girginosvm.features import registry
 from girginosvm.state import snapshot
@@ -39,7 +40,7 @@ def main(arguments: list[str]) -> int:
     try:
         config = settings.load(resolve_root(None, os.environ), os.environ)
         database = config.path("db", "state.db")
-        if database.exists():
+        if path_checks.exists(database):
             _try_database(database, Path(directory, "state.db"))
     except Problem as problem:
         sys.stdout.write(f"release {__version__} would not start: {problem.detail}\n")

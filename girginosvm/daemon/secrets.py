@@ -10,19 +10,18 @@ import base64
 import hmac
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from girginosvm.core.clock import RandomSource
 from girginosvm.core.errors import Conflict, HostError, Unavailable
 from girginosvm.core.parsing.text import read_text
-from girginosvm.core.system import durable_files
+from girginosvm.core.system import durable_files, path_checks
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
 _PREFIX: Final = "sealed:1:"
 _KEY_BYTES: Final = 32
 _NONCE_BYTES: Final = 12
-T = TypeVar("T")
 
 
 def already_shown(subject: Message | str, hint: Message | str) -> Conflict:
@@ -118,7 +117,7 @@ def load_keyring(
     the key does not match the ``fingerprint`` that the cluster has stored. With another key, stored secrets would be
     lost.
     """
-    if not path.exists():
+    if not path_checks.exists(path):
         if cluster_exists:
             raise _key_damaged(path, phrase("the file is missing"))
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -156,7 +155,7 @@ class HashingLimiter:
         self._max_waiting = max_waiting
         self._waiting: list[str] = []  # their sources
 
-    async def run(self, work: Callable[..., T], *arguments: Any, source: str = "") -> T:
+    async def run[T](self, work: Callable[..., T], *arguments: Any, source: str = "") -> T:
         """Run ``work(*arguments)`` in a thread. Raises Unavailable ``sign-in-busy`` if too many are waiting.
 
         One ``source``, such as a client's address, gets only half of the places.

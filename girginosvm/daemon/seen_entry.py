@@ -13,16 +13,15 @@ import struct
 import zlib
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from girginosvm.core.action import Command
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.features.shared.context import ReadFn
 from girginosvm.state.reader import Reader
-
-T = TypeVar("T")
 
 FILE_NAME: Final = "seen"  # in the directory of Raft, so that a join or a restore takes it away with the journal
 # A disk that hangs must not keep a node from stopping a guest. Raft takes a disk for stalled after the same time.
@@ -73,7 +72,7 @@ class SeenEntry:
         wanted = self._wanted
         return await self._query_database(lambda reader: reader.applied_index) < wanted.log_index
 
-    async def read(self, fetch: Callable[[Reader], T], /) -> T:
+    async def read[T](self, fetch: Callable[[Reader], T], /) -> T:
         """Call ``fetch`` with a reader of one consistent state, and return its result."""
         result, position = await self._query_database(
             lambda reader: (fetch(reader), Position(reader.applied_index, reader.log_time_ms))
@@ -112,7 +111,7 @@ def _with_checksum(body: bytes, member: str) -> bytes:
 
 def _overwrite(path: Path, data: bytes) -> None:
     """Write in place, which needs one flush and no free space. A disk writes one sector wholly or not at all."""
-    is_new = not path.exists()
+    is_new = not path_checks.exists(path)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         os.pwrite(descriptor, data, 0)

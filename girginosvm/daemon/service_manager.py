@@ -7,9 +7,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Coroutine, Mapping
-from typing import Any, TypeVar
-
-Result = TypeVar("Result")
+from typing import Any
 
 
 def report_ready() -> None:
@@ -17,7 +15,7 @@ def report_ready() -> None:
     _notify("READY=1")
 
 
-async def run_with_watchdog(service: Coroutine[Any, Any, Result]) -> Result:
+async def run_with_watchdog[Result](service: Coroutine[Any, Any, Result]) -> Result:
     """Run the service, and report regularly that the event loop works. systemd restarts a process that does not."""
     watchdog = asyncio.create_task(_report_alive(watchdog_interval_s(os.environ, os.getpid())))
     try:

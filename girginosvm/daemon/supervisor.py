@@ -15,6 +15,7 @@ from typing import Final
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import HostError
 from girginosvm.core.logger import Logger
+from girginosvm.core.system import linux_calls
 from girginosvm.core.system.child_process import CHILD_FLAG, own_command
 
 _FIRST_RESTART_S: Final = 0.2
@@ -88,7 +89,7 @@ async def _wait_for_exit(pid: int) -> int:
     """Return the exit code of a child process."""
     loop = asyncio.get_running_loop()
     exited: asyncio.Future[None] = loop.create_future()
-    pidfd = os.pidfd_open(pid)
+    pidfd = linux_calls.pidfd_open(pid)
     loop.add_reader(pidfd, _set_done, exited)
     try:
         await exited

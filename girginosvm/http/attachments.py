@@ -54,6 +54,6 @@ async def _send_body(response: web.StreamResponse, attachment: Attachment) -> bo
                 await response.write(chunk)
                 sent_bytes += len(chunk)
                 limit.reschedule(asyncio.get_running_loop().time() + _STALL_S)
-    except (Problem, OSError):
+    except Problem, OSError:
         return False
     return attachment.size_bytes in (None, sent_bytes)

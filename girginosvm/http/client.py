@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import ssl
 from email.utils import parsedate_to_datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import aiohttp
 import msgspec
@@ -20,7 +20,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.certificates import client_hello
 from girginosvm.http.problems import problem_from_document
 
-T = TypeVar("T")
 _MAX_RESPONSE_BYTES: Final = 4 * 1024 * 1024
 _CONNECT_TIMEOUT_S: Final = 5.0
 _CONNECT_HINT: Final = phrase(
@@ -54,7 +53,7 @@ def pinned_context(ca: str) -> ssl.SSLContext:
     return context
 
 
-async def request(
+async def request[T](
     base: str,
     method: str,
     path: str,
@@ -130,7 +129,7 @@ def _reason(error: aiohttp.ClientConnectorError) -> str:
     return os.strerror(number) if number and number > 0 else str(error.os_error or error)
 
 
-def _decode_response(base: str, status: int, content: bytes, response_type: type[T]) -> T:
+def _decode_response[T](base: str, status: int, content: bytes, response_type: type[T]) -> T:
     if len(content) > _MAX_RESPONSE_BYTES:
         raise HostError(
             "node-strange",

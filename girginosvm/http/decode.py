@@ -9,7 +9,7 @@ import typing
 from collections import Counter
 from collections.abc import Mapping
 from itertools import islice
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 from multidict import MultiMapping
@@ -32,8 +32,8 @@ _MAX_ERRORS: Final = 50
 _ERROR_PATH: Final = re.compile(r" - at `(?:key in )?\$(.*)`$")
 _PATH_STEP: Final = re.compile(r"\.([^.\[\]]+)|\[(\d+|\.\.\.)\]")
 _STRING_OR_COMMA: Final = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|,')
-
-R = TypeVar("R", bound=Request)
+_STRING_OR_BRACKET: Final = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"?|[][{}]')  # the last string may be cut off
+_DEPTH_STEPS: Final = {b"[": 1, b"{": 1, b"]": -1, b"}": -1}
 
 
 class ReadOptions(Request, frozen=True, kw_only=True):
@@ -60,7 +60,7 @@ def take_read_options(kind: type[Query], parameters: dict[str, str]) -> ReadOpti
     return decode_request(ReadOptions, {}, given, from_text=True) if given else _NO_READ_OPTIONS
 
 
-def decode_body(kind: type[R], path: Mapping[str, str], content: bytes) -> R:
+def decode_body[R: Request](kind: type[R], path: Mapping[str, str], content: bytes) -> R:
     """Return the request from the fields in the path and the JSON object in ``content`` (b"" is an empty object).
 
     The values are decoded directly into the types of the fields, so that a large body of the wrong type is rejected
@@ -73,9 +73,11 @@ def decode_body(kind: type[R], path: Mapping[str, str], content: bytes) -> R:
     except RecursionError as error:
         raise _too_deep() from error
     except msgspec.ValidationError as error:
+        _check_depth(content)
         detail = phrase("the body must be a JSON object")
         raise Invalid("body-invalid", detail, errors=(field_error("", phrase("expected an object")),)) from error
     except msgspec.DecodeError as error:
+        _check_depth(content)
         reason = str(error).removeprefix("JSON is malformed: ")
         raise Invalid(
             "body-not-json",
@@ -87,8 +89,7 @@ def decode_body(kind: type[R], path: Mapping[str, str], content: bytes) -> R:
     try:
         request = decode_request(kind, path, fields, from_text=False)
     except Invalid:
-        if len(content) <= _MAX_DEPTH_CHECK_BYTES:
-            _check_depth(content)
+        _check_depth(content)
         raise
     if content.count(b":") > len(fields):  # a colon follows each name
         _check_duplicate_names(content)
@@ -141,20 +142,12 @@ def _too_deep() -> Invalid:
 
 
 def _check_depth(content: bytes) -> None:
-    try:
-        containers = [json.loads(content, parse_int=str)]
-    except RecursionError as error:
-        raise _too_deep() from error
-    for _ in range(MAX_DEPTH):
-        containers = [
-            inner
-            for outer in containers
-            for inner in (outer.values() if isinstance(outer, dict) else outer)
-            if isinstance(inner, dict | list)
-        ]
-        if not containers:
-            return
-    raise _too_deep()
+    """Raise Invalid if a refused body begins with too many levels, which is then the likely reason."""
+    depth = 0
+    for match in _STRING_OR_BRACKET.finditer(content, 0, _MAX_DEPTH_CHECK_BYTES):
+        depth += _DEPTH_STEPS.get(match[0], 0)
+        if depth > MAX_DEPTH:
+            raise _too_deep()
 
 
 def parse_query(parameters: MultiMapping[str]) -> dict[str, str]:
@@ -183,7 +176,9 @@ def reject_query(parameters: MultiMapping[str]) -> None:
         )
 
 
-def decode_request(kind: type[R], path: Mapping[str, str], fields: Mapping[str, Any], *, from_text: bool) -> R:
+def decode_request[R: Request](
+    kind: type[R], path: Mapping[str, str], fields: Mapping[str, Any], *, from_text: bool
+) -> R:
     """Return the request from the fields in the path and the other ones.
 
     Raises Invalid with all errors, not only the first one. ``from_text``: the values are text from a query string.

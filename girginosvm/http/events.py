@@ -274,7 +274,7 @@ class EventHub:
             for change in missed or ():
                 await _send(response, await self._event_frame(change, actor))
             await self._send_changes(response, subscriber, recheck, actor)
-        except (TimeoutError, ConnectionError, Problem):
+        except TimeoutError, ConnectionError, Problem:
             return response  # the client disconnected, or a timeout: it resumes with its last event id
         finally:
             self.unsubscribe(subscriber)

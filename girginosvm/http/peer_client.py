@@ -116,14 +116,14 @@ class PeerClient:
             host, _, port = (address or await self._address_of(node)).rpartition(":")
             async with asyncio.timeout(_PROBE_TIMEOUT_S):
                 _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
-        except (OSError, TimeoutError, Unavailable):
+        except OSError, TimeoutError, Unavailable:
             return "unreachable"
         try:
             async with asyncio.timeout(_PROBE_TIMEOUT_S):
                 await writer.start_tls(self._create_context())
         except ssl.SSLError:
             return "other"
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             return "silent"
         else:
             member = member_from_certificate(writer.get_extra_info("peercert"), self._cluster)

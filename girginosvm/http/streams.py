@@ -126,7 +126,7 @@ async def send_image(backend: Backend, request: web.Request) -> web.StreamRespon
     return web.FileResponse(path, headers={"Content-Type": "application/octet-stream", "Cache-Control": "no-store"})
 
 
-async def _with_heartbeat(chunks: AsyncIterator[bytes], heartbeat_s: float) -> AsyncGenerator[bytes, None]:
+async def _with_heartbeat(chunks: AsyncIterator[bytes], heartbeat_s: float) -> AsyncGenerator[bytes]:
     """Yield the chunks, and an empty one after each ``heartbeat_s`` without a chunk."""
     next_chunk: asyncio.Task[bytes] | None = None
     try:

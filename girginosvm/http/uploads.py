@@ -89,7 +89,7 @@ async def _copy_body(request: web.Request, path: Path, check_size: CheckSize) ->
     return size
 
 
-async def _read_chunks(content: StreamReader) -> AsyncGenerator[bytes, None]:
+async def _read_chunks(content: StreamReader) -> AsyncGenerator[bytes]:
     """Yield the body in chunks. Raises OutcomeUnknown ``upload-stalled`` if the client is too slow.
 
     Only the time spent waiting for the client counts, not the time for writing to the disk.

@@ -250,7 +250,7 @@ def settings_for_keys(config: dict[str, Any], keys: tuple[str, ...]) -> dict[str
             changed["users"] = users
     try:
         return json.loads(json.dumps(changed, default=str))  # type: ignore[no-any-return]  # dates become texts
-    except (ValueError, TypeError):  # keys that are not texts
+    except ValueError, TypeError:  # keys that are not texts
         return {}
 
 

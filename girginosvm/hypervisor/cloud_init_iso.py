@@ -167,7 +167,7 @@ def read_iso(path: Path) -> dict[str, bytes]:
     image = pycdlib.PyCdlib()
     try:
         image.open(str(path))
-    except (OSError, PyCdlibException):
+    except OSError, PyCdlibException:
         return {}
     files = {}
     try:
@@ -177,7 +177,7 @@ def read_iso(path: Path) -> dict[str, bytes]:
                 out = io.BytesIO()
                 image.get_file_from_iso_fp(out, joliet_path=f"/{name}")
                 files[name] = out.getvalue()
-    except (PyCdlibException, UnicodeDecodeError):
+    except PyCdlibException, UnicodeDecodeError:
         return {}
     finally:
         image.close()

@@ -5,11 +5,9 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from girginosvm.core.failpoints import failpoint
-
-DriverT = TypeVar("DriverT")
 
 
 def _wrap(method: Callable[..., Awaitable[Any]], name: str) -> Callable[..., Awaitable[Any]]:
@@ -39,6 +37,6 @@ class _FailpointProxy:
         return wrapped
 
 
-def with_failpoints(driver: DriverT, name: str) -> DriverT:
+def with_failpoints[DriverT](driver: DriverT, name: str) -> DriverT:
     """Return ``driver`` with failpoints ``<name>.<method>:before`` and ``:after`` around each async method."""
     return cast("DriverT", _FailpointProxy(driver, name))

@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from girginosvm.core.system import path_checks
+
 _USUAL_GROUPS: Final = ("qemu", "libvirt-qemu", "kvm")  # AlmaLinux, Debian, both
 _qemu_ids: tuple[int, int] | None = None
 
@@ -55,7 +57,7 @@ def set_qemu_group(path: Path, mode: int) -> None:
 def ensure_directory(path: Path, mode: int) -> None:
     """Create the directory with QEMU's group and ``mode``. Missing parents get mode 0751, so that QEMU can traverse
     them."""
-    missing = [directory for directory in (path, *path.parents) if not directory.exists()]
+    missing = [directory for directory in (path, *path.parents) if not path_checks.exists(directory)]
     for directory in reversed(missing):
         directory.mkdir(mode=0o751, exist_ok=True)
         directory.chmod(0o751)

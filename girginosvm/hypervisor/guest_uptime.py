@@ -69,6 +69,6 @@ def _process_start_s(domain: Any) -> int | None:
     try:
         pid = int((STATUS_DIRECTORY / f"{domain.name()}.pid").read_bytes())
         ticks = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].split()[19])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return None
     return int(time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + ticks / os.sysconf("SC_CLK_TCK"))

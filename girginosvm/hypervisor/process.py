@@ -77,7 +77,7 @@ async def _write_stdin(process: Process, data: bytes | int) -> None:
     try:
         process.stdin.write(data)
         await process.stdin.drain()
-    except (BrokenPipeError, ConnectionResetError):
+    except BrokenPipeError, ConnectionResetError:
         pass  # the program ended without reading its input; its exit code says whether that is an error
     process.stdin.close()
 

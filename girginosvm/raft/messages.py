@@ -315,7 +315,7 @@ def _unknown_part(data: bytes) -> str:
         _number_decoder.decode(frame[0])
         body = _array_decoder.decode(frame[1] if len(frame) > 1 else b"")
         tag = _tag_decoder.decode(body[0])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError:
         return ""
     if len(frame) > len(Frame.__struct_fields__):
         return f"a frame of {len(frame)} parts"

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import HostError, OutcomeUnknown, Problem, Unavailable
@@ -41,7 +41,6 @@ from girginosvm.raft.log.log_clock import SteadyClock
 from girginosvm.raft.status import FLUSH_TASK, FlushTimes, Status, TermChange, disk_stall_message
 from girginosvm.raft.subscriptions import Subscriber, Subscribers, TablesChanged
 
-T = TypeVar("T")
 TARGET_BATCH_MS: Final = 10.0  # time that applying a batch should take
 MIN_COMMAND_MS: Final = 0.02  # lower limit of the measured time per command: a batch has 500 commands at most
 COMPACT_AFTER_ENTRIES: Final = Retention().compact_after_entries
@@ -244,7 +243,7 @@ class SingleNode:
                     self._compacted_at = entry.index
                     await self._run_in_thread(self._compact)
 
-    async def _run_in_thread(self, work: Callable[[], T]) -> T:
+    async def _run_in_thread[T](self, work: Callable[[], T]) -> T:
         """Run work that waits for the disk. If the disk stalls, commands that are not in the log yet are refused.
 
         The commands that are being flushed may be in the log, so their callers continue to wait.

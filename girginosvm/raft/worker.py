@@ -6,13 +6,9 @@ import queue
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-Task = TypeVar("Task")
-Result = TypeVar("Result")
 
 
-class Worker(Generic[Task, Result]):
+class Worker[Task, Result]:
     """Runs tasks in the order in which they were submitted, in a thread of its own.
 
     `run_task` returns the result, or None if there is none. `wake` is called from the thread after each result, or with

@@ -180,7 +180,7 @@ class EntryExecutor:
         execute_control(self._db, "SAVEPOINT command")
         try:
             outcome, head = self._execute_body(envelope, entry, head)
-        except (ApplyHalted, ImportError, MemoryError, RecursionError):
+        except ApplyHalted, ImportError, MemoryError, RecursionError:
             raise
         except Exception as error:
             if isinstance(error, apsw.Error) and not isinstance(error, DETERMINISTIC_ERRORS):

@@ -23,7 +23,7 @@ from girginosvm.core.parsing.tags import normal_tag
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import R, to_record
+from girginosvm.state.records import Record, to_record
 from girginosvm.state.sqlite import IN_ORDER, Row
 from girginosvm.state.visibility.timeline import Timeline, all_entries, next_entries
 
@@ -140,7 +140,7 @@ def fetch_page(
     return rows, cursor
 
 
-def load_page(
+def load_page[R: Record](
     kind: type[R],
     reader: Reader,
     sql: str,

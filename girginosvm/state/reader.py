@@ -14,7 +14,7 @@ import weakref
 from collections.abc import Callable, Hashable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import apsw
 
@@ -31,8 +31,6 @@ from girginosvm.state.later_tables import NO_LATER_TABLES, LaterTables
 from girginosvm.state.records import Database
 from girginosvm.state.sqlite import Row, open_reader
 from girginosvm.state.visibility.row_filter import RowFilter
-
-T = TypeVar("T")
 
 
 class Viewpoint(NamedTuple):
@@ -178,7 +176,7 @@ class ReaderPool:
 
         await asyncio.get_running_loop().run_in_executor(self._threads, find_later_tables)
 
-    async def read_inline(
+    async def read_inline[T](
         self, fetch: Callable[[Reader], T], *, deadline_s: float = 5.0, cache_key: Hashable = None
     ) -> T:
         """Run ``fetch`` in one read transaction on the event loop, which is faster than a thread for short reads.
@@ -200,7 +198,7 @@ class ReaderPool:
                 if cached is not None:
                     return cached
             result = self._run_in_transaction(self._inline_connection, fetch)
-        except (apsw.InterruptError, apsw.BusyError):
+        except apsw.InterruptError, apsw.BusyError:
             return await self.read(fetch, deadline_s=deadline_s)
         if cache_key is not None:
             if version != self._cache_version or len(self._cache) >= _MAX_CACHED:
@@ -215,7 +213,7 @@ class ReaderPool:
         db.set_progress_handler(lambda: time.monotonic() > self._inline_deadline_s, _STEPS_PER_CHECK // 5)
         return db
 
-    async def read(self, fetch: Callable[[Reader], T], *, deadline_s: float = 5.0) -> T:
+    async def read[T](self, fetch: Callable[[Reader], T], *, deadline_s: float = 5.0) -> T:
         """Run ``fetch`` in one read transaction in a thread.
 
         Raises Unavailable ``read-slow`` after the deadline. SQLite is interrupted then, so slow reads cannot block all
@@ -236,7 +234,7 @@ class ReaderPool:
         except (TimeoutError, apsw.InterruptError) as error:
             raise too_slow from error
 
-    def _run_in_thread(self, fetch: Callable[[Reader], T], deadline: float) -> T:
+    def _run_in_thread[T](self, fetch: Callable[[Reader], T], deadline: float) -> T:
         db = self._take_connection()
         db.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS_PER_CHECK)
         try:
@@ -258,7 +256,7 @@ class ReaderPool:
             db.close()
             trim_heap()
 
-    def _run_in_transaction(self, db: apsw.Connection, fetch: Callable[[Reader], T]) -> T:
+    def _run_in_transaction[T](self, db: apsw.Connection, fetch: Callable[[Reader], T]) -> T:
         try:
             db.execute("BEGIN")  # if it is interrupted, the transaction may have begun
             return fetch(Reader(db, self._later_tables))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import apsw
 import msgspec
@@ -18,9 +18,6 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     A field has the name of its column, unless ``rename`` gives it a better one. Columns without a field are ignored.
     A field has a default only if its column was added at a later feature level, or if it is optional in the query.
     """
-
-
-R = TypeVar("R", bound=Record)
 
 
 class Database:
@@ -42,11 +39,11 @@ class Database:
         rows = self.all(sql, params)
         return rows[0] if rows else None
 
-    def load(self, kind: type[R], sql: str, params: Iterable[Any] = ()) -> list[R]:
+    def load[R: Record](self, kind: type[R], sql: str, params: Iterable[Any] = ()) -> list[R]:
         """Return all rows as records."""
         return [to_record(kind, row) for row in self.all(sql, params)]
 
-    def load_one(self, kind: type[R], sql: str, params: Iterable[Any] = ()) -> R | None:
+    def load_one[R: Record](self, kind: type[R], sql: str, params: Iterable[Any] = ()) -> R | None:
         """Return the first row as a record, or None."""
         row = self.one(sql, params)
         return None if row is None else to_record(kind, row)
@@ -73,6 +70,6 @@ class Database:
         return tuple(self.all(f"SELECT {table}.* FROM (SELECT 1) LEFT JOIN {table} ON 0")[0])
 
 
-def to_record(kind: type[R], row: Row) -> R:
+def to_record[R: Record](kind: type[R], row: Row) -> R:
     """Convert a row to a record. SQLite has no booleans, so 0 and 1 become those where the field is a ``bool``."""
     return msgspec.convert(row, kind, strict=False)

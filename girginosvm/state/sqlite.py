@@ -15,6 +15,7 @@ from typing import Any, Final
 import apsw
 
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.stored_messages import decode_text
 
 # Functions whose result may differ between two replicas. Column defaults may not use them either.
@@ -114,7 +115,7 @@ def execute_control(db: apsw.Connection, sql: str) -> None:
 def open_writer(path: Path) -> apsw.Connection:
     """Open the only connection that writes. Only the raft process may call this."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    if not path.exists():
+    if not path_checks.exists(path):
         for wal_file in _wal_files(path):  # those of a removed database must not get into the new one
             wal_file.unlink(missing_ok=True)
     db = apsw.Connection(str(path), statementcachesize=_CACHED_STATEMENTS)
@@ -141,7 +142,7 @@ def quarantine(path: Path) -> Path:
     os.replace(path, target)
     for wal_file, target_file in zip(_wal_files(path), _wal_files(target), strict=True):
         target_file.unlink(missing_ok=True)
-        if wal_file.exists():
+        if path_checks.exists(wal_file):
             os.replace(wal_file, target_file)
     failpoint("database.aside:after")
     return target

@@ -8,21 +8,18 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar, overload
+from typing import Any, overload
 
 import msgspec
 
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 @overload
-def since(*, version: int = 1, level: int = 1) -> Callable[[Callable[P, None]], Callable[P, None]]: ...
+def since[**P](*, version: int = 1, level: int = 1) -> Callable[[Callable[P, None]], Callable[P, None]]: ...
 @overload
-def since(
+def since[**P, T](
     *, version: int = 1, level: int = 1, before: Callable[..., T]
 ) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 def since(*, version: int = 1, level: int = 1, before: Callable[..., Any] | None = None) -> Callable[..., Any]:

@@ -11,7 +11,6 @@ import argparse
 import importlib.metadata
 import re
 import shutil
-import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterable, Iterator, Sequence
@@ -188,10 +187,9 @@ def write_licenses(folder: Path, tree: Path, packages: Path) -> None:
         raise SystemExit("the libraries of the panel are missing; make tools installs them")
     for path in panel_licenses:
         shutil.copy(path, folder)
-    for library in sorted(tree.glob("*.so.*")):  # of the system on which it was compiled
-        owner = subprocess.run(["dpkg", "-S", f"*/{library.name}"], capture_output=True, text=True, check=True).stdout
-        package = owner.split(":")[0]
-        shutil.copy(Path("/usr/share/doc", package, "copyright"), folder / f"{package}.txt")
+    for library in sorted(tree.glob("*.so.*")):  # those of Python, which build/release_python.sh has installed
+        if not library.name.startswith("libpython"):
+            shutil.copy(packages.parents[3] / f"exe-python/licenses/{library.name.partition('-')[0]}.txt", folder)
 
 
 def main(output: Path, tree: Path, packages: Path) -> None:

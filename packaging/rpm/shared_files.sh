@@ -24,7 +24,7 @@ install -d "$program" "$root/usr/bin"
 cp -r "$tree/." "$program"
 find "$program" -type d -exec chmod 0755 {} +
 find "$program" -type f -exec chmod 0644 {} +
-find "$program" -type f '(' -name '*.so' -o -name '*.so.*' -o -name girginosvm.bin ')' -exec chmod 0755 {} +
+find "$program" -type f '(' -name '*.so' -o -name girginosvm.bin ')' -exec chmod 0755 {} +
 ln -s ../libexec/girginosvm/girginosvm.bin "$root/usr/bin/girginosvm"
 ln -s ../libexec/girginosvm/girginosvm.bin "$root/usr/bin/girginosvm-center"
 

@@ -17,7 +17,6 @@ import pytest
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.parsing import command_parser
-from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[2]
 ALL_COMMANDS = (*COMMANDS, *commands.LOCAL_COMMANDS)
@@ -33,7 +32,7 @@ MENTION = re.compile(
 
 def python_texts(source: str) -> Iterator[str]:
     """Yield the strings of a module, with a placeholder for each computed part."""
-    pending: list[ast.AST] = [syntax_trees.parse(source)]
+    pending: list[ast.AST] = [ast.parse(source)]
     while pending:
         match node := pending.pop():
             case ast.Constant(value=str(text)):

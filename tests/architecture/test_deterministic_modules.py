@@ -12,7 +12,6 @@ import pytest
 
 from girginosvm.features.registry import REGISTRY
 from girginosvm.state.schema_changes import SchemaChanges
-from tests.support import syntax_trees
 
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock. A common name comes with its directory.
@@ -194,7 +193,7 @@ UNAMBIGUOUS_QUERY = re.compile(
 
 def imports(source: str) -> Iterator[str]:
     """Yield the names of all imported modules and members, as ``a.b``."""
-    for node in ast.walk(syntax_trees.parse(source)):
+    for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -226,7 +225,7 @@ def is_set(node: ast.AST) -> bool:
 def set_iterations(source: str) -> list[int]:
     """Return the lines that iterate over a set, whose order differs between processes."""
     lines = []
-    for node in ast.walk(syntax_trees.parse(source)):
+    for node in ast.walk(ast.parse(source)):
         iterated: list[ast.AST] = []
         if isinstance(node, ast.For | ast.comprehension):
             iterated = [node.iter]
@@ -241,7 +240,7 @@ def set_iterations(source: str) -> list[int]:
 
 def queries(source: str) -> Iterator[tuple[str, str]]:
     """Yield (method, SQL) for each query of ``tx``. The method is ``one`` if only the first row is used."""
-    for node in ast.walk(syntax_trees.parse(source)):
+    for node in ast.walk(ast.parse(source)):
         if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.args):
             continue
         if node.func.attr in QUERY_METHODS and ast.unparse(node.func.value) == "tx":

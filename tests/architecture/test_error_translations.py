@@ -13,7 +13,6 @@ import pytest
 from girginosvm.core.errors import PROBLEM_TYPES
 from girginosvm.features.registry import REGISTRY
 from tests.architecture.test_message_catalogues import PROGRAMS, catalogue
-from tests.support import syntax_trees
 
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # Errors of drivers, and those that only the command line or the start of a process prints.
@@ -41,7 +40,7 @@ PROSE = re.compile(r"[,:] |\b(?:the|or|and|then|if|shows|lists|says|ends)\b")
 @cache
 def modules() -> dict[str, ast.Module]:
     return {
-        path.relative_to(PACKAGE).as_posix(): syntax_trees.parse(path.read_text(encoding="utf-8"))
+        path.relative_to(PACKAGE).as_posix(): ast.parse(path.read_text(encoding="utf-8"))
         for path in PACKAGE.rglob("*.py")
     }
 
@@ -114,7 +113,7 @@ def test_details_and_hints_are_phrases() -> None:
     ],
 )
 def test_search_finds_plain_texts(body: str, expected: set[str]) -> None:
-    assert untranslatable_texts(syntax_trees.parse(f"def check(): {body}")) == expected
+    assert untranslatable_texts(ast.parse(f"def check(): {body}")) == expected
 
 
 def test_phrases_have_a_literal_template_and_a_value_for_each_placeholder() -> None:

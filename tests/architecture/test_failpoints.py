@@ -7,8 +7,6 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.support import syntax_trees
-
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 EFFECT_FUNCTIONS = ("os.rename", "os.replace", "os.link", "os.unlink", "os.posix_spawn", "shutil.rmtree", "shutil.move")
 EFFECT_METHODS = ("rename", "unlink", "write_text", "write_bytes", "link_to", "symlink_to", "rmdir")
@@ -353,7 +351,7 @@ def external_callee(node: ast.AST, local_functions: set[str]) -> str:
 
 def external_effects(source: str) -> Iterator[tuple[str, str]]:
     """Yield (function, callee) for each external effect in a function without a failpoint."""
-    tree = syntax_trees.parse(source)
+    tree = ast.parse(source)
     functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
     local_functions = {function.name for function in functions}
     for function in functions:

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from girginosvm.features.registry import FEATURES, REGISTRY
-from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "girginosvm/features"
@@ -31,7 +30,7 @@ MAX_MODULES = 25
 def written_tables(source):
     """Return the tables that a module writes. A name that is computed is ``ANY_TABLE``."""
     tables = set()
-    for node in ast.walk(syntax_trees.parse(source)):
+    for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.JoinedStr) or (isinstance(node, ast.Constant) and isinstance(node.value, str)):
             tables.update(WRITE.findall(ast.unparse(node).replace("\\n", " ")))
         elif isinstance(node, ast.Call) and ast.unparse(node.func) == "tx.insert":
@@ -85,7 +84,7 @@ def test_modules_import_each_other_in_no_cycle(package):
     files = {module_name(file): file for file in (ROOT / "girginosvm" / package).rglob("*.py")}
     imports = {name: set() for name in files}
     for name, file in files.items():
-        for node in ast.walk(syntax_trees.parse(file.read_text(encoding="utf-8"))):
+        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
             if isinstance(node, ast.ImportFrom):
                 imports[name] |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)} & set(files)
     imports["girginosvm.cli.command_table"] = set()  # generated data, which imports only the type of its rows

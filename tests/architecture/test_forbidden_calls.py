@@ -5,8 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import syntax_trees
-
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 FORBIDDEN_MODULES = {"pickle", "marshal", "shelve", "dill", "subprocess", "pty"}
 FORBIDDEN_CALLS = {"eval", "exec", "compile", "__import__", "system", "popen", "create_subprocess_shell"}
@@ -17,7 +15,7 @@ USING_SUBPROCESS = {"backup/restic/program.py", "backup/stores/rclone_server.py"
 def find_forbidden(source: str) -> list[str]:
     """Return the forbidden imports and calls in the source of a module."""
     forbidden: list[str] = []
-    for node in ast.walk(syntax_trees.parse(source)):
+    for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
             forbidden += [alias.name for alias in node.names if alias.name.split(".")[0] in FORBIDDEN_MODULES]
         elif isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] in FORBIDDEN_MODULES:

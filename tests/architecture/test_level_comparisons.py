@@ -6,8 +6,6 @@
 import ast
 from pathlib import Path
 
-from tests.support import syntax_trees
-
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # The count is simple, and so includes the code that implements levels, and some versions of IP and of UUIDs.
 LIMIT = 60
@@ -17,7 +15,7 @@ def comparisons(source: str) -> list[int]:
     """Return the line of each comparison that has ``.level`` or ``.version`` on one of its sides."""
     return [
         node.lineno
-        for node in ast.walk(syntax_trees.parse(source))
+        for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.Compare)
         and any(
             isinstance(side, ast.Attribute) and side.attr in ("level", "version")

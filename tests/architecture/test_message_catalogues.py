@@ -20,7 +20,6 @@ from girginosvm.features.cluster.node.messages import MESSAGES as PLACEMENT_MESS
 from girginosvm.features.monitoring.diagnostics import messages as diagnostics
 from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.libvirt.states import to_power_state
-from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "girginosvm"
@@ -89,14 +88,14 @@ def test_failed_checks_have_advice() -> None:
     constructors = {
         path.relative_to(PACKAGE).as_posix()
         for path in PACKAGE.rglob("*.py")
-        for node in ast.walk(syntax_trees.parse(path.read_text(encoding="utf-8")))
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "Check"
     }
     assert constructors == {"features/monitoring/diagnostics/messages.py"}
     calls = [
         node
         for path in CHECK_FILES
-        for node in ast.walk(syntax_trees.parse(path.read_text(encoding="utf-8")))
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "check_result"
     ]
     assert len(calls) > 50

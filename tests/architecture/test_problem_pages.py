@@ -16,7 +16,6 @@ from girginosvm.cli.parsing import command_parser
 from girginosvm.core.errors import PROBLEM_TYPES
 from girginosvm.core.texts import problem_pages
 from girginosvm.features.registry import REGISTRY
-from tests.support import syntax_trees
 
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # Expressions that compute a problem code, by file, with the codes that they can have. Others fail the test.
@@ -133,7 +132,7 @@ def used_codes() -> set[str]:
     for file in sorted(PACKAGE.rglob("*.py")):
         name = file.relative_to(PACKAGE).as_posix()
         computed = {text: codes for (place, text), codes in COMPUTED_CODES.items() if place == name}
-        codes |= set(find_codes(syntax_trees.parse(file.read_text(encoding="utf-8")), computed))
+        codes |= set(find_codes(ast.parse(file.read_text(encoding="utf-8")), computed))
     return codes - {""}
 
 
@@ -149,9 +148,9 @@ def test_search_finds_problem_codes() -> None:
         "raise Invalid('one-a', 'x')\nreturn errors.Unavailable('two-b', 'y')\nCliError('Invalid', 'three-c', 'z')\n"
         "finish(code='four-d')\ntx.run(\"UPDATE x SET problem_code = 'five-e'\")\nf({'code': 'six-f'})"
     )
-    assert set(find_codes(syntax_trees.parse(source), {})) == {"one-a", "two-b", "three-c", "four-d", "five-e", "six-f"}
+    assert set(find_codes(ast.parse(source), {})) == {"one-a", "two-b", "three-c", "four-d", "five-e", "six-f"}
     with pytest.raises(AssertionError, match="computed"):
-        list(find_codes(syntax_trees.parse("raise Unavailable(kind, 'x')"), {}))
+        list(find_codes(ast.parse("raise Unavailable(kind, 'x')"), {}))
 
 
 @pytest.mark.parametrize("code", problem_pages.list_codes())

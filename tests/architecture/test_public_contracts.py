@@ -115,8 +115,8 @@ def test_golden_forms() -> None:
     assert outdated_files({"forms.json": to_json(openapi.form_schemas(REGISTRY))}) == []
 
 
-class SameOnEveryPython(argparse.RawDescriptionHelpFormatter):
-    """Names the value after each spelling of an option. Python 3.13 would name it only after the last."""
+class AsInEarlierReleases(argparse.RawDescriptionHelpFormatter):
+    """Names the value after each spelling of an option. argparse would name it only after the last."""
 
     def _format_action_invocation(self, action: argparse.Action) -> str:
         if not action.option_strings or action.nargs == 0:
@@ -131,7 +131,7 @@ def test_golden_command_line_help(monkeypatch: pytest.MonkeyPatch) -> None:
     assert CommandLine("girginosvm", out, out, {}).run(["help", "all"]) == 0
     files = {"overview.txt": out.getvalue()}
     for command in (*COMMANDS, *commands.LOCAL_COMMANDS):
-        parser = command_parser.build_parser(command, "girginosvm", SameOnEveryPython)
+        parser = command_parser.build_parser(command, "girginosvm", AsInEarlierReleases)
         files[f"{str(command['name']).replace(' ', '-')}.txt"] = parser.format_help()
     assert outdated_files(files, "cli-help") == []
 

@@ -137,7 +137,7 @@ COPY = "INSERT OR IGNORE INTO note SELECT id, name FROM vm WHERE "
         SchemaChange(1, NOTES + COPY + "true"),
         SchemaChange(1, "UPDATE vm SET tags = '[]' WHERE tags = ''"),
         SchemaChange(1, "CREATE INDEX vm_vcpu ON vm (vcpu)"),
-        SchemaChange(1, "ALTER TABLE vm ADD COLUMN note TEXT NOT NULL DEFAULT ''"),
+        SchemaChange(1, "ALTER TABLE vm ADD COLUMN note TEXT NOT NULL DEFAULT '' CHECK (note <> name)"),
         SchemaChange(1, "DROP TABLE operation"),
         SchemaChange(1, NOTES, backfill=Backfill("vm", "vcpu", COPY + "vcpu BETWEEN ?1 AND ?2")),
         SchemaChange(1, NOTES, backfill=Backfill("vm", "id", COPY + "id >= ?1 AND ?2 IS NOT NULL")),

@@ -4,8 +4,6 @@ import ast
 import re
 from pathlib import Path
 
-from tests.support import syntax_trees
-
 ROOT = Path(__file__).parents[2]
 # Such as `assert_reaches`, Playwright's `expect`, `pytest.raises` and `pytest.fail`.
 ASSERTING_CALL = re.compile(r"_?(assert|expect)(_\w+)?|raises|fail")
@@ -51,7 +49,7 @@ def test_each_test_asserts_or_says_what_makes_it_fail() -> None:
     found = [
         f"{file.relative_to(ROOT)}::{name}"
         for file in files
-        for name in find_unexplained(syntax_trees.parse(file.read_text(encoding="utf-8")))
+        for name in find_unexplained(ast.parse(file.read_text(encoding="utf-8")))
     ]
     assert not found, (
         'These tests assert nothing by themselves. Add an assertion, or a docstring with "Fails if" and the condition '
@@ -60,7 +58,7 @@ def test_each_test_asserts_or_says_what_makes_it_fail() -> None:
 
 
 def test_search_finds_tests_without_assertion_and_explanation() -> None:
-    assert find_unexplained(syntax_trees.parse(SAMPLE)) == [
+    assert find_unexplained(ast.parse(SAMPLE)) == [
         "test_waits",
         "test_has_another_docstring",
         "test_calls_a_similar_name",

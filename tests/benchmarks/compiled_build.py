@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 from tests.benchmarks.process_usage import resident_mib
 from tests.benchmarks.result_table import median_ms, print_row
@@ -17,8 +18,7 @@ COMPILED = REPO / "dist/girginosvm.dist/girginosvm.bin"
 
 def measure(folder: Path) -> None:
     """Build it if a source has changed, and compare it with the source."""
-    environment = {**os.environ, "PY": sys.executable}
-    subprocess.run([REPO / "build/compile.sh"], env=environment, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([REPO / "build/compile.sh"], check=True, stdout=subprocess.DEVNULL)
     tree = COMPILED.parent
     files = [file for file in tree.rglob("*") if file.is_file()]
     print_row(
@@ -29,6 +29,12 @@ def measure(folder: Path) -> None:
     seconds = int((tree.parent / "build-seconds").read_text())
     print_row("compiled build: time to compile it", f"{seconds} s", "only after a change of a source")
 
+    cache = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"))
+    with mock.patch.dict(os.environ, LD_LIBRARY_PATH=str(cache / "girginosvm/exe-python/openssl")):  # as compile.sh
+        _compare_with_source(folder)
+
+
+def _compare_with_source(folder: Path) -> None:
     figures: list[dict[str, float]] = []
     for name, program in (("compiled", [str(COMPILED)]), ("source", [sys.executable, "-m", "girginosvm"])):
         root = folder / name

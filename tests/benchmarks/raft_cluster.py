@@ -99,7 +99,7 @@ async def etcd_failover_ms(etcd: Etcd) -> float:
             async with asyncio.timeout(0.3):
                 await connection.put("after", b"")
             break
-        except (RequestRefused, OSError, TimeoutError):
+        except RequestRefused, OSError, TimeoutError:
             connection.close()
             await asyncio.sleep(0.005)
     duration_ms = (time.perf_counter() - began) * 1000
@@ -129,7 +129,7 @@ class WriteLatencies:
                 try:
                     await write(number)
                     return
-                except (Problem, RequestRefused):
+                except Problem, RequestRefused:
                     self.refused += 1
 
         client = asyncio.create_task(run_clients([write_until_accepted], 0.6))

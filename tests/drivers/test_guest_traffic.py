@@ -6,7 +6,6 @@ import select
 import socket
 import subprocess
 from collections.abc import AsyncIterator, Callable
-from typing import TypeVar
 
 import pytest
 
@@ -18,7 +17,6 @@ from tests.support.lab.namespaces import call_in_namespace
 
 pytestmark = pytest.mark.host
 
-T = TypeVar("T")
 NAT = BridgeSpec("br-nat", "192.0.2.0/24", "192.0.2.1", nat=True)
 HOST_ADDRESS, GUEST_ADDRESS, HOST6, GUEST6 = "192.0.2.1", "192.0.2.10", "fd00:db8::1", "fd00:db8::10"
 UPLINK, OUTSIDE = "198.51.100.1", "198.51.100.2"
@@ -58,7 +56,7 @@ class GuestNetwork:
         ip("-n", self.outside, "link", "set", "eth0", "up")
         ip("-n", self.outside, "addr", "add", f"{OUTSIDE}/24", "dev", "eth0")
 
-    def run_in(self, name: str, make: Callable[[], T]) -> T:
+    def run_in[T](self, name: str, make: Callable[[], T]) -> T:
         """Call ``make`` in the namespace ``name`` and return its result. A socket stays in that namespace."""
         return call_in_namespace(f"/run/netns/{name}", make)
 

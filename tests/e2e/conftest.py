@@ -39,7 +39,7 @@ def compiled_build(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory of the compiled program. Compiling it can take longer than the limit for a test that hangs."""
     faulthandler.cancel_dump_traceback_later()
     folder = tmp_path_factory.mktemp("build")
-    environment = {**os.environ, "PY": machine.PYTHON, "OUT": str(folder)}
+    environment = {**os.environ, "OUT": str(folder)}
     done = subprocess.run(
         machine.on_machine("nice", REPO / "build/compile.sh"),
         env=environment,

@@ -67,7 +67,7 @@ from tests.integration.test_vm_guest_commands import EXEC_FAILPOINTS
 from tests.integration.test_vm_restores import VM_RESTORE_FAILPOINTS
 from tests.integration.test_warm_standbys import WARM_STANDBY_FAILPOINTS
 from tests.integration.test_without_quorum import OVERRIDE_FAILPOINTS
-from tests.support import node_audit, snapshot_failpoints, syntax_trees
+from tests.support import node_audit, snapshot_failpoints
 from tests.support.crash_cases import (
     CRASH_CASES,
     FIRST_START,
@@ -88,7 +88,7 @@ def named_failpoints() -> set[str]:
     """Return all failpoints that the code names, in ``failpoint("...")`` and in calls of ``replace_file``."""
     names = set()
     for file in (REPO / "girginosvm").rglob("*.py"):
-        for call in ast.walk(syntax_trees.parse(file.read_text(encoding="utf-8"))):
+        for call in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
             if not isinstance(call, ast.Call) or file.name in ("failpoints.py", "durable_files.py"):
                 continue
             if ast.unparse(call.func) in ("failpoint", "failpoints.failpoint"):

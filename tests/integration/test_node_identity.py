@@ -84,7 +84,7 @@ def is_answered(port: int, certificate: Path | None, request: bytes = b"") -> bo
             with context.wrap_socket(plain) as connection:
                 connection.sendall(request)
                 return bool(connection.recv(1))
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
 

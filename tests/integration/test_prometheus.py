@@ -55,7 +55,7 @@ class Prometheus:
         """Let all further queries ask about one moment with all data, since scrapes time out on a busy machine."""
         try:
             scraped = self.get("query", query="min(timestamp(up))")["result"]
-        except (ConnectionError, json.JSONDecodeError):  # it is starting
+        except ConnectionError, json.JSONDecodeError:  # it is starting
             return False
         self._moment = scraped[0]["value"][1] if scraped else 0
         return all(len(self.query(query)) == count for query, count in COMPLETE.items()) and self.firing_alerts()

@@ -26,11 +26,10 @@ import traceback
 from collections.abc import Iterable
 from pathlib import Path
 from types import TracebackType
-from typing import Generic, NoReturn, TextIO, TypeVar
+from typing import NoReturn, TextIO
 
 from tests.support.seeds import case_name
 
-Case = TypeVar("Case")
 # A child process that hangs shows where, and ends. pytest's own limit would end only the parent.
 LIMIT_S = 600
 
@@ -47,7 +46,7 @@ class FailedBranches(AssertionError):
         super().__init__("\n".join([f"these branches have failed: {list(tracebacks)}", *parts]))
 
 
-class Branches(Generic[Case]):
+class Branches[Case]:
     """Runs the rest of a ``with`` block once for each case: the last case in this process, the others in children.
 
     One process runs at a time. If there is only one case, its exception passes unchanged, as `xfail` needs it.

@@ -33,7 +33,7 @@ def check(page: Any, name: str) -> list[str]:
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text(encoding="utf-8"))
     rules = page.evaluate("axe.run(document, {resultTypes: ['violations']}).then((report) => report.violations)")
-    violations = [f"{name}: {rule['id']}: {rule['nodes'][0]['html'][:160]}" for rule in rules]
+    violations = [f"{name}: {rule['id']}: {node['html'][:160]}" for rule in rules for node in rule["nodes"][:5]]
     if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
         violations.append(f"{name}: wider than the window")
     return violations

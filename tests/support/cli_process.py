@@ -15,7 +15,7 @@ os.execv(sys.executable, [sys.executable, "-m", "girginosvm", *sys.argv[1:]])
 """
 
 
-def start_cli(agent: Any, *arguments: str, merge_stderr: bool = False) -> "subprocess.Popen[bytes]":
+def start_cli(agent: Any, *arguments: str, merge_stderr: bool = False) -> subprocess.Popen[bytes]:
     """Start the command line against the fake agent. With ``merge_stderr``, stderr goes to the same pipe as stdout."""
     environment = {**os.environ, "GIRGINOSVM_SOCKET": agent.socket_path}
     # Restore SIGINT here, too, in case the tests were started in the background.

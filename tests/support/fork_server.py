@@ -28,6 +28,7 @@ import warnings
 from pathlib import Path
 from typing import Any
 
+from girginosvm.core.system import linux_calls
 from girginosvm.core.system.child_process import CHILD_FLAG
 
 REPOSITORY = Path(__file__).parents[2]
@@ -110,7 +111,7 @@ def _serve(requests: socket.socket) -> Any:
             for stream in descriptors[1:]:
                 os.close(stream)
             _report(descriptors[0], pid)
-            children[os.pidfd_open(pid)] = pid, descriptors[0]
+            children[linux_calls.pidfd_open(pid)] = pid, descriptors[0]
 
 
 def _report(status: int, number: int) -> None:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import pytest
 
+from girginosvm.core.system import linux_calls
 from tests.support.lab.machine import on_machine
 from tests.support.node_processes import REPO
 
@@ -60,8 +61,16 @@ _FAKE_DRIVER_CHANGES = {
 }
 
 
+# The releases were made for a Python that has these.
+_ADD_LINUX_CALLS = """
+import signal, socket
+os.memfd_create, os.MFD_CLOEXEC, os.pidfd_open = memfd_create, MFD_CLOEXEC, pidfd_open
+signal.pidfd_send_signal, socket.TCP_NOTSENT_LOWAT = pidfd_send_signal, TCP_NOTSENT_LOWAT
+"""
+
+
 def unpack_source(release: Release, directory: Path, *further_paths: str) -> None:
-    """Unpack the release into a new directory, unchanged."""
+    """Unpack the release into a new directory, unchanged. With that in PYTHONPATH, Python has all its calls."""
     directory.mkdir()
     paths = ("girginosvm", "assets", "docs", "tests/support", *further_paths)
     # The history of a linked worktree is outside of the target system.
@@ -69,6 +78,7 @@ def unpack_source(release: Release, directory: Path, *further_paths: str) -> Non
     archive = subprocess.run(command, capture_output=True, check=False)
     assert archive.returncode == 0, f"this needs a clone with the whole history: {archive.stderr.decode()}"
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    (directory / "sitecustomize.py").write_text(Path(linux_calls.__file__).read_text() + _ADD_LINUX_CALLS)
 
 
 def prefix_for(directory: Path) -> list[str]:

@@ -132,7 +132,7 @@ class RaftProcesses:
             while True:
                 try:
                     return await self.clients[name].propose(command)
-                except (Unavailable, NoQuorum):
+                except Unavailable, NoQuorum:
                     await asyncio.sleep(0.02)
 
     async def wait_until_applied(self, name: str, index: int) -> Status:

@@ -59,7 +59,6 @@ def recorded_backups(release: str) -> Any:
 def unpack(folder: str, release: str, directory: Path) -> None:
     """Unpack the archive of a release from ``data`` or ``backups``."""
     with tarfile.open(GOLDEN / folder / f"{release}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.4 has added it
         archive.extractall(directory)
 
 

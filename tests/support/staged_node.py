@@ -11,7 +11,7 @@ import contextlib
 import threading
 from collections.abc import AsyncIterator, Coroutine
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from aiohttp import web
 
@@ -38,7 +38,6 @@ from girginosvm.state.reader import ReaderPool
 from tests.support.node_processes import LocalApi
 from tests.support.staged_raft import LiveEngine, StagedRaft
 
-T = TypeVar("T")
 CLUSTER = "0b9d1c52-7f6e-4f0e-9c83-4a3f4a0d2f10"
 _TIMEOUT_S = 60
 
@@ -59,7 +58,7 @@ class StagedNode(LocalApi):
         self._running = contextlib.AsyncExitStack()
         self.in_agent(self._running.enter_async_context(self._serve()))
 
-    def in_agent(self, work: Coroutine[Any, Any, T]) -> T:
+    def in_agent[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the agent's thread, and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(_TIMEOUT_S)
 

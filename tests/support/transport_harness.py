@@ -93,7 +93,7 @@ def dial(harness: TransportHarness, credentials: TlsFiles | None = None, **limit
         try:
             sock.do_handshake()
             break
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             harness.events["n1"] += harness.ends["n1"].poll(0.01)
     return sock
 
@@ -107,7 +107,7 @@ def is_closed(harness: TransportHarness, sock: socket.socket) -> bool:
         try:
             if sock.recv(65536) == b"":
                 return True
-        except (ssl.SSLWantReadError, BlockingIOError):
+        except ssl.SSLWantReadError, BlockingIOError:
             continue
         except OSError:
             return True

@@ -58,7 +58,7 @@ class DiskWriter:
 
     def _has_unlisted_zeros(self, previous: ChunkList, changed: bytearray, has_data: bytearray) -> bool:
         """Whether data has vanished without a listed change, as when a disk was shrunk and enlarged again."""
-        unchanged_holes = (number for number, marks in enumerate(map(max, changed, has_data)) if not marks)
+        unchanged_holes = (number for number, marks in enumerate(map(max, changed, has_data, strict=True)) if not marks)
         return any(previous[number] not in self._zero_chunks for number in unchanged_holes)
 
     def _take_unchanged(self, previous: ChunkList, changed: bytearray, has_data: bytearray) -> bytearray:
@@ -66,7 +66,7 @@ class DiskWriter:
         for number, is_changed in enumerate(changed):
             if not is_changed:
                 self.chunks[number] = previous[number]
-        return bytearray(map(min, changed, has_data))
+        return bytearray(map(min, changed, has_data, strict=True))
 
     def _mark(self, ranges: Iterable[ByteRange]) -> bytearray:
         """Return a byte for each chunk: 1 if a range touches it."""

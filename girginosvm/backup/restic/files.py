@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from girginosvm.backup.restic import errors
 from girginosvm.backup.restic.crypto import Key, compress, decompress
 from girginosvm.core.backup.destinations import FileKind, FileMissing, Store
-
-T = TypeVar("T")
 
 _COMPRESSED: Final = b"\x02"  # the first byte of a compressed document; others begin as JSON does
 
@@ -57,11 +55,11 @@ class Documents:
     def save(self, kind: FileKind, document: msgspec.Struct) -> str:
         return save_file(self.store, kind, self.key.seal(_COMPRESSED + compress(msgspec.json.encode(document))))
 
-    def load(self, kind: FileKind, name: str, document_type: type[T]) -> T | None:
+    def load[T](self, kind: FileKind, name: str, document_type: type[T]) -> T | None:
         """Return a document, or None if it is damaged. Raises FileMissing."""
         return self.decode(load_file(self.store, kind, name), document_type)
 
-    def decode(self, data: bytes | None, document_type: type[T]) -> T | None:
+    def decode[T](self, data: bytes | None, document_type: type[T]) -> T | None:
         """Return the document in the content of a file, or None if it is damaged."""
         plain = self.key.unseal(data) if data else None
         if plain is None:
@@ -72,7 +70,7 @@ class Documents:
         except msgspec.DecodeError:
             return None
 
-    def require(self, kind: FileKind, name: str, document_type: type[T]) -> T:
+    def require[T](self, kind: FileKind, name: str, document_type: type[T]) -> T:
         """Return a document. Raises ``backup-damaged`` if it is missing or damaged."""
         try:
             document = self.load(kind, name, document_type)

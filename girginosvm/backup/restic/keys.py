@@ -128,7 +128,7 @@ def _open_key_file(data: bytes, password: str) -> Key | None:
         if file.kdf != "scrypt" or 128 * file.N * file.r > _MAX_SCRYPT_BYTES or file.p > _MAX_SCRYPT_P:
             return None
         plain = _derive(password, file.salt, file.N, file.r, file.p).unseal(file.data)
-    except (msgspec.DecodeError, ValueError, OverflowError, MemoryError):
+    except msgspec.DecodeError, ValueError, OverflowError, MemoryError:
         return None
     if plain is None:
         return None

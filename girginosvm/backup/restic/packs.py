@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 
 from girginosvm.backup.restic.crypto import Buffer, Key, compress, decompress
 from girginosvm.core.backup.destinations import Store
 
-BlobType: TypeAlias = Literal["data", "tree"]
+type BlobType = Literal["data", "tree"]
 
 PACK_BYTES: Final = 16 << 20
 _PLAIN_ENTRY: Final = struct.Struct("<BI32s")

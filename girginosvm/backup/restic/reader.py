@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from girginosvm.backup.restic import errors
 from girginosvm.backup.restic.files import Documents
@@ -15,7 +15,7 @@ from girginosvm.backup.restic.trees import ChunkList, SnapshotFile, decode_tree
 from girginosvm.core.backup.destinations import FileMissing
 from girginosvm.core.backup.disks import ByteRange
 
-Write: TypeAlias = Callable[[int, bytes], object]  # gets offset and data
+type Write = Callable[[int, bytes], object]  # gets offset and data
 
 _REQUEST_BYTES: Final = 8 << 20  # neighbours in a pack are loaded together, up to this size
 _WINDOW_CHUNKS: Final = 1024  # so many chunks of a disk are sorted by their packs at a time

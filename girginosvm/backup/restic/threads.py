@@ -6,11 +6,9 @@ import ctypes
 import os
 import threading
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
-T = TypeVar("T")
-
-OnProgress: TypeAlias = Callable[[int, int], None]  # gets the bytes that are done, and all bytes
+type OnProgress = Callable[[int, int], None]  # gets the bytes that are done, and all bytes
 
 # Up to four threads compute, while two wait for the destination. Each holds up to one pack in memory.
 THREADS: Final = min(len(os.sched_getaffinity(0)), 4) + 2
@@ -28,7 +26,7 @@ def reuse_freed_memory() -> None:
         libc.mallopt(option, value)
 
 
-def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
+def for_each[T](items: Iterable[T], work: Callable[[T], object]) -> None:
     """Call ``work`` for each item. Items are taken when a thread is free, and none after the first error.
 
     The error is raised when all threads have ended, so that none uses a disk or store that the caller then closes.

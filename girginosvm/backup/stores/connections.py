@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.backup.stores.files import TransferError
+from girginosvm.core.system import path_checks
 
 TURN_S: Final = 10.0  # each change costs a start of rclone and a sign-in
 _STEP_S: Final = 0.1
@@ -119,7 +120,7 @@ class Connections:
     def _queue(self) -> list[str]:
         """Return the files of the workers that wait, the oldest first, and delete those of killed ones."""
         names = []
-        for file in sorted(self._directory.glob(f"{_WAITING}*")):
+        for file in sorted(path_checks.glob(self._directory, f"{_WAITING}*")):
             with contextlib.suppress(FileNotFoundError):  # its worker has just got a connection
                 if (descriptor := _try_lock(file, 0, fcntl.LOCK_SH)) is None:
                     names.append(file.name)

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final
 
 from girginosvm.backup.stores.directory import DirectoryFiles
 from girginosvm.backup.stores.faults import fault_of
@@ -40,7 +40,6 @@ from girginosvm.core.backup.destinations import (
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
 
-T = TypeVar("T")
 # rclone completes an upload again if the answer is lost, which MinIO refuses. The destination itself works.
 _COMPLETED_TWICE: Final = "NoSuchUpload"
 _FIRST_RETRY_S: Final = 0.25
@@ -204,7 +203,7 @@ class Destination:
         stored = _Checksum()
         self._files.read(path, stored, 0, None)
         source.seek(0)
-        if stored.hash.digest() != hashlib.file_digest(source, "sha256").digest():  # type: ignore[arg-type]
+        if stored.hash.digest() != hashlib.file_digest(source, "sha256").digest():  # type: ignore[call-overload]
             raise self._restricted()
         return True
 
@@ -214,7 +213,7 @@ class Destination:
             for name in filter(is_abandoned, self._files.list_files(PARTIAL_DIRECTORY, recursive=False)):
                 self._files.delete(f"{PARTIAL_DIRECTORY}/{name}")
 
-    def _retry(self, attempt: Callable[[], T], *, is_change: bool = False) -> T:
+    def _retry[T](self, attempt: Callable[[], T], *, is_change: bool = False) -> T:
         """Each step passes here, so this is where the state of the destination comes from."""
         failures, deadline = 0, None
         with retries.attempts() as note_failure:

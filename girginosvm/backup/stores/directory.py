@@ -14,6 +14,7 @@ from girginosvm.backup.stores.bandwidth import BandwidthLimit
 from girginosvm.backup.stores.files import BLOCK_BYTES, TransferError, new_partial_path
 from girginosvm.core.backup.destinations import MARKER_NAME, MARKER_TEXT, FileMissing
 from girginosvm.core.errors import is_disk_full
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 
@@ -42,7 +43,7 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset(
 def create_marker(root: Path) -> None:
     """Make a directory a destination. It is created if its parent exists. Raises OSError."""
     root.mkdir(mode=0o700, exist_ok=True)
-    if not (root / MARKER_NAME).exists():
+    if not path_checks.exists(root / MARKER_NAME):
         write_file(root / MARKER_NAME, MARKER_TEXT)
         fsync_path(root)
         fsync_path(root.parent)
@@ -135,7 +136,7 @@ class DirectoryFiles:
     def delete_tree(self, directory: str) -> None:
         """See ``Files``."""
         with self._attempt():
-            if (self._root / directory).exists():
+            if path_checks.exists(self._root / directory):
                 shutil.rmtree(self._root / directory)
                 fsync_path((self._root / directory).parent)
 
@@ -162,7 +163,7 @@ class DirectoryFiles:
         try:
             (self._root / MARKER_NAME).stat()
         except FileNotFoundError:
-            if any(self._root.glob("*_vm_*")) or any(self._root.glob("*/*_vm_*")):
+            if any(path_checks.glob(self._root, "*_vm_*")) or any(path_checks.glob(self._root, "*/*_vm_*")):
                 reason = phrase("{path} has the files of a REST server, which have another layout", path=self._root)
                 hint = phrase("serve them with a REST server, and add that with --kind rest --read-only")
                 raise TransferError(reason, is_permanent=True, hint=hint) from None
@@ -179,7 +180,7 @@ class DirectoryFiles:
             return []
 
     def _create_directory(self, directory: Path) -> None:
-        if directory != self._root and not directory.is_dir():
+        if directory != self._root and not path_checks.is_dir(directory):
             self._create_directory(directory.parent)
             directory.mkdir(mode=0o700, exist_ok=True)
             fsync_path(directory.parent)

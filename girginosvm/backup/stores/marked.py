@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from girginosvm.backup.stores.files import Files, TransferError
 from girginosvm.core.backup.destinations import MARKER_NAME, FileMissing
 from girginosvm.core.texts.phrases import phrase
-
-T = TypeVar("T")
 
 
 class MarkedFiles:
@@ -76,7 +74,7 @@ class MarkedFiles:
         """See ``Files``."""
         self._files.close()
 
-    def _confirmed(self, found: T) -> T:
+    def _confirmed[T](self, found: T) -> T:
         if not found:
             self._require_marker()
         return found

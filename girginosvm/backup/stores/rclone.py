@@ -225,7 +225,7 @@ class RcloneFiles:
             return answer
         try:
             reason = str(msgspec.json.decode(answer)["error"])
-        except (msgspec.DecodeError, KeyError, TypeError):
+        except msgspec.DecodeError, KeyError, TypeError:
             reason = response.reason
         raise _DirectoryMissing(reason) if reason.endswith("directory not found") else server.to_error(reason)
 

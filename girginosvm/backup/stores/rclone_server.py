@@ -24,6 +24,7 @@ from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.platform import host_names, host_platform
+from girginosvm.core.system import linux_calls
 from girginosvm.core.texts.phrases import phrase
 
 USER: Final = "girginosvm"
@@ -133,7 +134,7 @@ class RcloneServer:
         with contextlib.ExitStack() as stack:
             descriptors = {}
             for variable, text in files.items():
-                file = stack.enter_context(open(os.memfd_create("rclone"), "w", encoding="utf-8"))
+                file = stack.enter_context(open(linux_calls.memfd_create("rclone"), "w", encoding="utf-8"))
                 file.write(text)
                 file.flush()
                 descriptors[variable] = file.fileno()

@@ -12,6 +12,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from girginosvm.backup.stores.files import TransferError
 from girginosvm.backup.stores.rclone_server import resolve_server
+from girginosvm.core.system.host_ca import client_context
 from girginosvm.core.texts.phrases import phrase
 
 _CONNECT_TIMEOUT_S: Final = 15
@@ -65,8 +66,7 @@ class WebClient:
 
     @functools.cached_property
     def _tls(self) -> ssl.SSLContext:
-        context = ssl.create_default_context()
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it refuses home-made CAs that rclone and restic accept
+        context = client_context()
         if self._ca_cert:
             context.load_verify_locations(cadata=self._ca_cert)
         return context

@@ -62,7 +62,7 @@ def _run_test(invocation: Invocation, client: Client, console: Console) -> int:
     hint = f"the test continues: {group} show; to end it: {group} cancel"
     try:
         result = _follow(client, console, invocation, answer["run"])
-    except (KeyboardInterrupt, CliError):
+    except KeyboardInterrupt, CliError:
         console.print_message(hint)
         raise
     if result is None:

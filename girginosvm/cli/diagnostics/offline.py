@@ -14,7 +14,7 @@ import msgspec
 from girginosvm import __version__
 from girginosvm.core import settings
 from girginosvm.core.errors import Problem
-from girginosvm.core.system import start_failure
+from girginosvm.core.system import path_checks, start_failure
 from girginosvm.core.system.own_secrets import TOKEN_TABLES, own_secrets
 from girginosvm.features.administration.event import service as event_service
 from girginosvm.features.monitoring.diagnostics import checks, facts
@@ -63,7 +63,7 @@ def diagnose(root: str, environment: Mapping[str, str], reason: str) -> dict[str
 
 
 def _certificate_facts(pki: Path) -> tuple[facts.Certificate, ...]:
-    if not pki.exists():
+    if not path_checks.exists(pki):
         return ()
     validities = [
         (kind, certificate_validity(pki / name)) for kind, name in (("ca", "ca.crt"), ("server", "server.pem"))
@@ -84,7 +84,7 @@ def _raft_problem(config: settings.Settings) -> str:
 
 
 def _database_facts(path: Path) -> facts.Database | None:
-    if not path.exists():
+    if not path_checks.exists(path):
         return None
     wal = path.with_name("state.db-wal")
     error, history, event_count = "", "", 0
@@ -97,7 +97,7 @@ def _database_facts(path: Path) -> facts.Database | None:
     else:
         event_count = min(result.position.event_count, _VERIFIED_EVENTS)
         history = "" if result.broken_at is None else f"the event log was altered at entry {result.broken_at}"
-    wal_bytes = wal.stat().st_size if wal.exists() else 0
+    wal_bytes = wal.stat().st_size if path_checks.exists(wal) else 0
     return facts.Database(path.stat().st_size, wal_bytes, error, history, event_count, "")
 
 

@@ -12,6 +12,7 @@ import msgspec
 from girginosvm.cli.errors import CliError, usage_error
 from girginosvm.cli.signing.keys import load_key, public_path
 from girginosvm.core.errors import Problem
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.storage.mirror_catalogue import Catalogue, CatalogueImage, parse_index
 from girginosvm.hypervisor.storage.qcow2 import read_header
 
@@ -21,12 +22,18 @@ def write_catalogue(directory: Path, key_path: Path) -> dict[str, Any]:
     index = directory / "index.json"
     if key_path.resolve().is_relative_to(directory.resolve()):
         raise usage_error("the key must not be in the directory of the mirror, where everybody can read it")
-    if (directory / "index.json.sig").exists() and not key_path.exists():
+    if path_checks.exists(directory / "index.json.sig") and not path_checks.exists(key_path):
         detail = f"there is no key {key_path}, and the mirror is signed: nodes would refuse a new key"
         raise usage_error(detail, "name the key of the mirror; to replace it, delete index.json.sig first")
     try:
-        before = {image.file: image for image in parse_index(str(index), index.read_bytes())} if index.exists() else {}
-        images = tuple(_describe(file, before.get(file.name)) for file in sorted(directory.glob("*.qcow2")))
+        before = (
+            {image.file: image for image in parse_index(str(index), index.read_bytes())}
+            if path_checks.exists(index)
+            else {}
+        )
+        images = tuple(
+            _describe(file, before.get(file.name)) for file in sorted(path_checks.glob(directory, "*.qcow2"))
+        )
         if not images:
             raise usage_error(f"{directory} has no *.qcow2 file", "qemu-img convert -O qcow2 converts other formats")
         key, text = load_key(key_path), msgspec.json.format(msgspec.json.encode(Catalogue(images))) + b"\n"

@@ -48,7 +48,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
         export = _make_export(invocation, client, console)
         try:
             size_bytes = transfers.save(client.stream(f"/v1/exports/{export}/content", {}), file, console)
-        except (CliError, OSError, KeyboardInterrupt):
+        except CliError, OSError, KeyboardInterrupt:
             command = f"{console.prog} vm exports download {export} --output FILE"
             console.print_message(f"the node keeps the export for 24 hours: {command}")
             raise

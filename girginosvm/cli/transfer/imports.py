@@ -178,7 +178,7 @@ def _link(path: str, name: str, upload: str, client: Client) -> str:
         file = os.stat(path)
         body = {"name": name, "upload": upload, "path": os.path.realpath(path), "inode": f"{file.st_dev}:{file.st_ino}"}
         return str(client.send("POST", "/v1/import-links", body, "").value["upload"])
-    except (OSError, UnicodeError, CliError):  # the upload reports what concerns it, too
+    except OSError, UnicodeError, CliError:  # the upload reports what concerns it, too
         return ""
 
 

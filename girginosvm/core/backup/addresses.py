@@ -32,6 +32,6 @@ def _parse_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address |
         if ":" not in host:
             return ipaddress.IPv4Address(socket.inet_aton(host))
         address = ipaddress.IPv6Address(host.partition("%")[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return address.ipv4_mapped or (ipaddress.IPv4Address(address.packed[-4:]) if address in _NAT64 else address)

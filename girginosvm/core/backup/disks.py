@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
-ByteRange: TypeAlias = tuple[int, int]  # offset and length
+type ByteRange = tuple[int, int]  # offset and length
 
 
 def joined(ranges: Iterable[ByteRange]) -> list[ByteRange]:

@@ -17,7 +17,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any, ClassVar, Final, Generic, NamedTuple, Protocol, TypeVar, get_args, get_origin
+from typing import Any, ClassVar, Final, NamedTuple, Protocol, get_args, get_origin
 
 import msgspec
 
@@ -26,8 +26,6 @@ from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.transfer_rate import Transfer, TransferMeter
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem
-
-R = TypeVar("R")
 
 # Takes the bytes that are done, and the bytes of the whole job. Any thread may call it, as often as it likes.
 ReportProgress = Callable[[int, int], None]
@@ -40,7 +38,7 @@ MAX_LONG_JOBS: Final = 2
 _UNCLEAR_ERRORS: Final = ("destination-failed", "worker-", "program-")
 
 
-class Job(msgspec.Struct, Generic[R], frozen=True):
+class Job[R](msgspec.Struct, frozen=True):
     """The input of a function that runs in a worker. It may contain secrets, and is never logged or stored."""
 
     # ``<module>.<function>`` below ``girginosvm.daemon.worker.jobs``.
@@ -70,7 +68,7 @@ class JobCancelled(BaseException):
     """Raised in the main thread of a cancelled job, and by its ``ReportProgress`` in any thread."""
 
 
-class Served(NamedTuple, Generic[R]):
+class Served[R](NamedTuple):
     """A job that serves something. ``ready``: what it has yielded. ``wait`` returns or raises when it ends early."""
 
     ready: R
@@ -108,7 +106,7 @@ class Workers:
         self.contact_listener: ContactListener | None = None
         self._fault_counts: Counter[str] = Counter()  # by the ID of a destination
 
-    async def run(self, job: Job[R], *, operation: str | None = None, on_failure: BlameFn | None = None) -> R:
+    async def run[R](self, job: Job[R], *, operation: str | None = None, on_failure: BlameFn | None = None) -> R:
         """Run the job and return its result, or raise its problem. ``operation`` is the id that shows its progress.
 
         Cancelling the task ends the worker and all its programs, and waits for that.
@@ -117,7 +115,7 @@ class Workers:
             return served.ready
 
     @contextlib.asynccontextmanager
-    async def serve(
+    async def serve[R](
         self, job: Job[R], *, operation: str | None = None, on_failure: BlameFn | None = None
     ) -> AsyncIterator[Served[R]]:
         """Start the job, enter the block when it is ready, and end it when the block is left."""
@@ -184,5 +182,5 @@ class Workers:
         meter = self._meters.get(operation)
         return meter.read() if meter else None
 
-    def _start(self, job: Job[R], meter: TransferMeter) -> contextlib.AbstractAsyncContextManager[Served[R]]:
+    def _start[R](self, job: Job[R], meter: TransferMeter) -> contextlib.AbstractAsyncContextManager[Served[R]]:
         raise NotImplementedError(f"this context has no workers for {type(job).__name__}")

@@ -68,7 +68,7 @@ class HostShutdown:
         """Return the values of the last ``report_moves``. The time is 0 if there was none."""
         try:
             left, as_of_ms = map(int, self._moves_left.read_text(encoding="ascii").split())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0, 0
         return left, as_of_ms
 
@@ -84,7 +84,7 @@ class HostShutdown:
         """Return what ``write_order`` has recorded. Without that, all guests are shut down at once."""
         try:
             return msgspec.json.decode(self._order.read_bytes(), type=ShutdownOrder)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return ShutdownOrder()
 
     def begin(self) -> None:

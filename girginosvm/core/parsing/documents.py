@@ -21,6 +21,8 @@ _YAML_NULL: Final = ("", "~", "null", "Null", "NULL")
 class _JsonObject(tuple[tuple[str, Any], ...]):
     """The members of an object, including those with a repeated key."""
 
+    __slots__ = ()
+
 
 def parse_document(text: str) -> Any:
     """Return lists, dictionaries, texts, and None for a missing value. Raises ValueError with the place and the reason.

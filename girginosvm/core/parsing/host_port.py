@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import ipaddress
 
+from girginosvm.core.parsing.stable_text import ip_text
+
 
 def parse_host_port(text: str) -> tuple[str, int]:
     """Return IP address and port. Raises ValueError."""
     host, _, port = text.rpartition(":")
-    address = str(ipaddress.ip_address(host.removeprefix("[").removesuffix("]")))
+    address = ip_text(ipaddress.ip_address(host.removeprefix("[").removesuffix("]")))
     if not (port.isascii() and port.isdecimal() and 0 < int(port) < 1 << 16):
         raise ValueError(f"{port!r} is not a port")
     return address, int(port)

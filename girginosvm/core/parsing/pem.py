@@ -86,6 +86,6 @@ def _unpack(data: bytes) -> str:
 
     try:
         certificates = pkcs7.load_der_pkcs7_certificates(data)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise ValueError(phrase("the file is in the format PKCS#7, but is damaged or has no certificate")) from None
     return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates)

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.stable_text import is_printable
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 
@@ -109,7 +110,7 @@ def _normalize_line(line: str, index: int) -> str:
         raise _invalid_key(index, _not_a_key_reason(line))
     if reason := _line_error(match["options"] or "", match["key"], match["note"] or ""):
         raise _invalid_key(index, reason)
-    comment = "".join(char if char.isprintable() else " " for char in match["note"] or "")[:_MAX_COMMENT].strip()
+    comment = "".join(char if is_printable(char) else " " for char in match["note"] or "")[:_MAX_COMMENT].strip()
     normalized = " ".join(filter(None, (match["options"], *match["key"].split(), comment)))
     if len(normalized) > _MAX_CHARS:
         raise _invalid_key(

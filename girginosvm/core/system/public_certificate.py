@@ -22,6 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing import pem
+from girginosvm.core.system import linux_calls
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -92,7 +93,7 @@ def server_context(chain: str, key: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols(["http/1.1"])
-    file = os.memfd_create("certificate", os.MFD_CLOEXEC)
+    file = linux_calls.memfd_create("certificate")
     try:
         os.write(file, (key + chain).encode())
         context.load_cert_chain(f"/proc/self/fd/{file}")
@@ -143,7 +144,7 @@ def _load_key(blocks: Sequence[tuple[str, str]]) -> PrivateKeyTypes:
         raise _key_error(phrase("the private key is encrypted with a password"), hint)
     try:
         return serialization.load_pem_private_key(keys[0].encode(), None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise _key_error(phrase("the private key is damaged, or of an unknown type")) from None
 
 
@@ -176,7 +177,7 @@ def _order_chain(leaf: x509.Certificate, found: Sequence[x509.Certificate]) -> t
 def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
@@ -186,7 +187,7 @@ def _host_roots(subject: x509.Name) -> list[x509.Certificate]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(host_ca_bundle())
-    except (OSError, TypeError):  # none is installed
+    except OSError, TypeError:  # none is installed
         return []
     wanted = subject.public_bytes()
     return [x509.load_der_x509_certificate(data) for data in context.get_ca_certs(binary_form=True) if wanted in data]

@@ -13,15 +13,13 @@ import os
 import threading
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.shared import NFS_DIRECTORY
 from girginosvm.core.system.threads import finish_in_thread, in_own_thread
 from girginosvm.core.texts.phrases import phrase
 
-P = ParamSpec("P")
-T = TypeVar("T")
 # An NFS pool is stalled when its server has neither answered a question nor served data for this time.
 STALLED_AFTER_S: Final = 10
 _CHECK_S: Final = 0.5
@@ -58,7 +56,7 @@ def real_path(path: str) -> str:
     return path if is_remote_file(path) or not os.path.isabs(path) else os.path.realpath(path)
 
 
-async def in_storage_thread(
+async def in_storage_thread[**P, T](
     path: str | os.PathLike[str], work: Callable[P, T], /, *arguments: P.args, **options: P.kwargs
 ) -> T:
     """Like ``asyncio.to_thread``, for work on ``path``.
@@ -75,7 +73,7 @@ async def in_storage_thread(
         answer.cancel()
 
 
-async def _unless_stalled(path: str | os.PathLike[str], answer: asyncio.Future[T]) -> T:
+async def _unless_stalled[T](path: str | os.PathLike[str], answer: asyncio.Future[T]) -> T:
     """A late answer is refused too: the files of a stalled pool seem to be missing."""
     while True:
         await asyncio.wait({answer}, timeout=_CHECK_S)
@@ -121,7 +119,7 @@ class StorageFile:
 
         await self.call(open_file)
 
-    async def call(self, work: Callable[[], T]) -> T:
+    async def call[T](self, work: Callable[[], T]) -> T:
         """Run work that uses the descriptor. Raises as ``in_storage_thread`` does."""
 
         def run() -> T:

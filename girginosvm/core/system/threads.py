@@ -7,12 +7,9 @@ import concurrent.futures
 import contextlib
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def in_own_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
+def in_own_thread[T](work: Callable[[], T], name: str) -> asyncio.Future[T]:
     """Run ``work`` in a new thread.
 
     The threads of ``asyncio.to_thread`` are few and shared, and one that waits for a server would delay the exit.
@@ -30,7 +27,7 @@ def in_own_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
     return asyncio.wrap_future(result)
 
 
-async def finish_in_thread(work: Callable[[], T]) -> T:
+async def finish_in_thread[T](work: Callable[[], T]) -> T:
     """Like ``asyncio.to_thread``, but a cancellation waits for the thread.
 
     Otherwise the thread could write to a closed descriptor whose number another file has got meanwhile.

@@ -17,7 +17,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.text import strip_accents
 from girginosvm.core.portal_files import PortalFiles
 from girginosvm.core.settings import Settings
-from girginosvm.core.system import start_failure
+from girginosvm.core.system import path_checks, start_failure
 from girginosvm.core.system.package_data import ASSETS, DOCS
 from girginosvm.daemon import seen_entry, service_manager
 from girginosvm.daemon.agent.applied_index import AppliedIndex
@@ -162,7 +162,8 @@ class Agent:
         self._readers.lift_deadline()
         await self._changes.get()  # the first message: the Raft process has the database and the member id ready
         self._database = self._database_inode()
-        if self._config.path("join", "ready").exists():  # the previous run ended before the staged state was used
+        if path_checks.exists(self._config.path("join", "ready")):
+            # The previous run ended before the staged state was used.
             self._request_restart()
             return
         self._identity = identity.load(self._config.path("raft", "member.json"))
@@ -193,7 +194,7 @@ class Agent:
         has_peers = bool((await self._wait_for_raft_status()).members)
         import_path = self._config.path("raft", "bring")
         certificates = await self._start_api(components, hub) if has_peers else None
-        starts_vms_early = has_peers and not self._config.witness and not import_path.exists()
+        starts_vms_early = has_peers and not self._config.witness and not path_checks.exists(import_path)
         if starts_vms_early and await seen.is_database_behind():
             detail = (
                 "the database lacks changes that this node has already acted on, so the node manages "
@@ -290,7 +291,7 @@ class Agent:
             tables = reader.one("SELECT count(*) AS n FROM sqlite_schema WHERE name IN ('member', 'user')")
             return bool(tables and tables["n"] == 2 and membership_of(reader, member) != "unknown")
 
-        has_peers, wait_reason = self._config.path("raft", "roster").exists(), ""
+        has_peers, wait_reason = path_checks.exists(self._config.path("raft", "roster")), ""
         with contextlib.suppress(Problem):  # without the Raft process, the file decides
             status = await self._client.status()
             has_peers, wait_reason = has_peers or bool(status.members), status.snapshot_wait_reason
@@ -310,7 +311,7 @@ class Agent:
         while True:
             try:
                 return await self._client.status()
-            except (Unavailable, OutcomeUnknown):
+            except Unavailable, OutcomeUnknown:
                 await asyncio.sleep(_STATUS_RETRY_S)
 
     def _is_same_member(self) -> bool:

@@ -15,7 +15,7 @@ from girginosvm.core.host.network_types import BridgeSpec
 from girginosvm.core.host.networks import FIRST_NETWORKS, bridge_conflict
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
-from girginosvm.core.system import durable_files
+from girginosvm.core.system import durable_files, path_checks
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.api import settings_token
 from girginosvm.daemon.api.authentication import AuthService
@@ -107,7 +107,8 @@ class ClusterBootstrap:
         path = self._first_password_path
         if await self._auth.create_first_admin(FIRST_ADMIN, lambda password: _load_or_store_password(path, password)):
             self._log.info("auth.first-administrator", email=FIRST_ADMIN, password_file=str(path))
-        elif path.exists():  # the process may have ended after the password was changed, before the file was deleted
+        elif path_checks.exists(path):
+            # The process may have ended after the password was changed, before the file was deleted.
             admin: Account | None = await self._query_database(lambda reader: find_account(reader, FIRST_ADMIN))
             if admin is not None and not admin.must_change:
                 self._delete_first_password(FIRST_ADMIN)
@@ -142,7 +143,7 @@ class ClusterBootstrap:
 
 def _load_or_store_password(path: Path, password: str) -> str:
     """Return the password in the file, which an interrupted start may have left, or store the new one there (0600)."""
-    if path.exists():
+    if path_checks.exists(path):
         return path.read_text(encoding="utf-8").strip()
     durable_files.replace_file(path, f"{password}\n".encode(), failpoint_name="first-password.rename")
     return password

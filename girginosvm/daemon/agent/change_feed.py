@@ -87,5 +87,5 @@ class ChangeFeed:
             return OwnChanges()
         try:
             return await self._readers.read_inline(lambda reader: own_changes(reader, self._node, entries))
-        except (Unavailable, SqliteError):  # the reconcilers report why the database cannot be read
+        except Unavailable, SqliteError:  # the reconcilers report why the database cannot be read
             return None

@@ -97,5 +97,5 @@ async def _answers_and(condition: Callable[[Status], bool], status: Callable[[],
     try:
         async with asyncio.timeout(_STATUS_TIMEOUT_S):
             return condition(await status())
-    except (Problem, TimeoutError):
+    except Problem, TimeoutError:
         return False

@@ -6,7 +6,7 @@ Passwords and tokens in clear text are only handled here and in ``sign_in``. The
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -68,7 +68,6 @@ REQUESTS: Final = (
     *passkey_requests.PUBLIC,
     *passkey_requests.SIGNED_IN,
 )
-T = TypeVar("T")
 _API_TOKEN_BYTES: Final = 32
 _FIRST_PASSWORD_BYTES: Final = 15
 
@@ -76,7 +75,7 @@ _FIRST_PASSWORD_BYTES: Final = 15
 class CachingReadFn(Protocol):
     """Reads from the database of this node."""
 
-    def __call__(self, fetch: Callable[[Reader], T], /, *, cache_key: Hashable = None) -> Awaitable[T]:
+    def __call__[T](self, fetch: Callable[[Reader], T], /, *, cache_key: Hashable = None) -> Awaitable[T]:
         """Return the result of ``fetch``. With a ``cache_key`` it may be reused until the next commit."""
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import TypeVar
 
 import msgspec
 
@@ -15,8 +14,6 @@ from girginosvm.core.errors import (
 )
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.texts.phrases import phrase
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 
 def reject_nul(command: Request) -> None:
@@ -51,7 +48,7 @@ def without_repeats(command: Command) -> Command:
     return msgspec.structs.replace(command, **changes) if changes else command
 
 
-def protect_secrets(struct: S, methods: Mapping[str, Callable[[str], str]]) -> S:
+def protect_secrets[S: msgspec.Struct](struct: S, methods: Mapping[str, Callable[[str], str]]) -> S:
     """Replace the values of secret fields by what the function for their method returns.
 
     A secret field is a text, a dictionary of texts, or a tuple of structs with secret fields of their own.

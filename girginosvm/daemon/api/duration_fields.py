@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 import msgspec
 
@@ -15,12 +15,10 @@ from girginosvm.core.texts.phrases import reason_of
 from girginosvm.daemon.api.command_fields import fields_with
 from girginosvm.http.backend import Result
 
-R = TypeVar("R", bound=Request)
-
 _WARNINGS: Final = "duration_warnings"
 
 
-def with_stored_durations(request: R) -> R:
+def with_stored_durations[R: Request](request: R) -> R:
     """Return the request with its durations as the log has them: 14d for 2w. Raises Invalid for an unclear one."""
     changes = {
         name: format_duration(duration.seconds) or "0s"

@@ -335,7 +335,7 @@ class Executor:
                 outcome = await self._propose(data)
             except OutcomeUnknown as problem:
                 unknown = problem
-            except (Unavailable, NoQuorum):
+            except Unavailable, NoQuorum:
                 if unknown is None:
                     raise
             else:

@@ -71,7 +71,7 @@ class OperationProgress:
         try:
             async with asyncio.timeout(_TIMEOUT_S), self._context.peers.forward(node, request) as chunks:
                 answer = msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=_Answer)
-        except (Problem, TimeoutError, msgspec.MsgspecError):
+        except Problem, TimeoutError, msgspec.MsgspecError:
             self._known[name] = _Known({}, now + _RETRY_MS)
             return
         self._known[name] = _Known({item.id: item for item in answer.items}, now + _MAX_AGE_MS)

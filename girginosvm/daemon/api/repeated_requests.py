@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from girginosvm.core.errors import Invalid, OutcomeUnknown
 from girginosvm.core.texts.phrases import phrase
 
-T = TypeVar("T")
 # Less than the command line waits for a response, so that the user sees the reason.
 _WAIT_S: Final = 50.0
 
 
-class RequestDeduplicator(Generic[T]):
+class RequestDeduplicator[T]:
     """Gives a repeated request the result of the first one, including a secret that is shown only once."""
 
     def __init__(self, *, wait_s: float = _WAIT_S) -> None:

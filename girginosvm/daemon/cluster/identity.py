@@ -16,7 +16,7 @@ from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.parsing.host_port import unreachable_reason
 from girginosvm.core.settings import Settings
-from girginosvm.core.system import durable_files
+from girginosvm.core.system import durable_files, path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.conf_state import ConfState
 from girginosvm.raft.log.journal import Journal
@@ -52,7 +52,7 @@ def load(path: Path) -> NodeIdentity:
 
 def load_or_create(path: Path, clock: Clock, random_source: RandomSource) -> NodeIdentity:
     """Read the identity, or create it if there is none. The file is replaced atomically."""
-    if path.exists():
+    if path_checks.exists(path):
         return load(path)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     identity = NodeIdentity(new_request_id(clock, random_source), new_request_id(clock, random_source), clock.wall_ms())
@@ -75,7 +75,7 @@ def require_journal(directory: Path, *, journal_exists: bool) -> None:
 
     Without it, the node does not know for whom it voted and what it acknowledged, so it must not use its id any more.
     """
-    if not journal_exists and (directory / _JOURNAL_MARKER).exists():
+    if not journal_exists and path_checks.exists(directory / _JOURNAL_MARKER):
         raise HostError(
             "journal-lost",
             phrase(
@@ -88,7 +88,7 @@ def require_journal(directory: Path, *, journal_exists: bool) -> None:
 
 def mark_journal_created(directory: Path, journal: Journal) -> None:
     """Record durably that there is a journal, before the node votes or acknowledges anything. Idempotent."""
-    if (directory / _JOURNAL_MARKER).exists():
+    if path_checks.exists(directory / _JOURNAL_MARKER):
         return
     try:
         if not journal.segment_count:  # the marker must not be written before the journal exists

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 
 from girginosvm.core.errors import HostError, InUse
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.system.storage_threads import is_remote_file
 from girginosvm.daemon.cluster.node_import import ImportPlan
@@ -23,7 +24,7 @@ from girginosvm.state.row_copies import work_tables
 
 async def prepare_import(path: Path, context: NodeContext) -> None:
     """Change the plan at ``path``, if there is one, before ``import_node`` runs it. This can be repeated."""
-    if not path.exists():
+    if not path_checks.exists(path):
         return
     plan = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan)
     retained = [DiskFile(path=disk.path, pool=disk.pool) for disk in plan.disks]
@@ -60,7 +61,7 @@ async def _may_exist(context: NodeContext, disk: ImportDisk, pools: tuple[AddPoo
     """Whether the host has a volume, or cannot tell. Files with saved memory are not volumes of their pool."""
     path = context.host_path(disk.path)
     pool = next((pool for pool in pools if pool.name == disk.pool), None)
-    if pool is None or is_remote_file(path) or Path(path).exists():
+    if pool is None or is_remote_file(path) or path_checks.exists(Path(path)):
         return True
     try:
         volumes = await context.host.volumes.observe(context.host_path(pool.location()))

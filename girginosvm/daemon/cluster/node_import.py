@@ -14,6 +14,7 @@ from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, SafetyC
 from girginosvm.core.holdings import Holding
 from girginosvm.core.host.networks import is_usable_name_server
 from girginosvm.core.logger import Logger
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.backup_import import import_destinations, import_keys
@@ -99,7 +100,9 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
 
 def previous_archive(path: Path) -> str:
     """The archive with this node's state before the join; empty once the plan at ``path`` has been executed."""
-    return msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan).previous_archive if path.exists() else ""
+    return (
+        msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan).previous_archive if path_checks.exists(path) else ""
+    )
 
 
 def node_inventory(reader: Reader, node: str) -> NodeInventory:
@@ -303,7 +306,7 @@ async def import_node(
     What an interrupted run has imported is not a conflict. A command that the cluster refuses, because it changed after
     it admitted the node, does not stop the rest: such a VM keeps running as a libvirt domain that can be adopted.
     """
-    if not path.exists():
+    if not path_checks.exists(path):
         return
     import_plan = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan)
     archive = path.parents[1] / "archive" / import_plan.previous_archive

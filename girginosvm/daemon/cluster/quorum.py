@@ -215,7 +215,7 @@ async def _accepts_tcp(address: str) -> bool:
     try:
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
-    except (OSError, TimeoutError, ValueError):
+    except OSError, TimeoutError, ValueError:
         return False
     writer.close()
     with contextlib.suppress(OSError, TimeoutError):  # it was accepted, however it ends

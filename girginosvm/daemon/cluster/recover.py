@@ -191,7 +191,7 @@ class RecoveryService:
                 self._peers.forward(member, ForwardedRequest(actor=actor, path=ShowMembership.action.path)) as chunks,
             ):
                 status = msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=Membership)
-        except (Problem, TimeoutError, msgspec.MsgspecError):
+        except Problem, TimeoutError, msgspec.MsgspecError:
             return _PeerState(is_reachable=True)
         last_entry = EntryId(status.last_index, status.last_term) if status.last_index else None
         return _PeerState(is_reachable=True, last_entry=last_entry, is_recovering=status.recovers)

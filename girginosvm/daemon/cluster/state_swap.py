@@ -21,6 +21,7 @@ from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 
@@ -43,7 +44,7 @@ def check_swappable(home: Path) -> None:
     """
     device = home.stat().st_dev
     for directory in (home / name for name in _DIRECTORIES):
-        if directory.exists() and directory.lstat().st_dev != device:  # a symbolic link is moved as a link
+        if path_checks.exists(directory) and directory.lstat().st_dev != device:  # a symbolic link is moved as a link
             raise HostError(
                 "parts-apart",
                 phrase("{directory} is a separate mount, and a join or leave has to rename it", directory=directory),
@@ -105,7 +106,7 @@ def stage_content(home: Path, write_content: Callable[[Path], None], archive: st
 
 def _write_staging_directory(home: Path, write_content: Callable[[Path], None], archive: str) -> None:
     staging = home / "join"
-    if (staging / "ready").exists():
+    if path_checks.exists(staging / "ready"):
         raise HostError(
             "joining-already",
             phrase(
@@ -130,15 +131,15 @@ def complete_swap(home: Path, log: Logger) -> bool:
     """Complete a staged swap. Returns whether there was one."""
     staging = home / "join"
     ready = staging / "ready"
-    if not ready.exists():
+    if not path_checks.exists(ready):
         return False
     try:
         archive = home / "archive" / msgspec.json.decode(ready.read_bytes(), type=SwapManifest).archive
         archive.mkdir(parents=True, exist_ok=True, mode=0o700)
         for name in _DIRECTORIES:
-            if not (staging / name).exists():
+            if not path_checks.exists(staging / name):
                 continue  # an earlier run has moved it
-            if (home / name).exists():
+            if path_checks.exists(home / name):
                 failpoint(f"join.archive-{name}:before")
                 os.rename(home / name, archive / name)
                 fsync_path(archive)

@@ -68,7 +68,7 @@ async def _backing_chain(host: SourceHost, name: str, path: str, disk_format: st
     answer = await host.text("qemu-img", "info", "-U", "--backing-chain", "--output=json", "-f", disk_format, path)
     try:
         chain = msgspec.json.decode(answer, type=list[_Image])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         chain = []
     if not chain:
         raise values.not_understood(answer)

@@ -103,7 +103,7 @@ def _encoding(data: bytes) -> str:
     name = declared[1].decode() if declared else "utf-8"
     try:
         b"\xff".decode(name, errors="replace")
-    except (LookupError, UnicodeError):
+    except LookupError, UnicodeError:
         raise values.not_understood(f"encoding = {name}") from None
     return name
 

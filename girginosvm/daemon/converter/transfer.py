@@ -13,7 +13,7 @@ import contextlib
 import hashlib
 import re
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from girginosvm.backup.stores.bandwidth import BandwidthLimit
 from girginosvm.core.converter.source import SourceDisk, TargetDisk
@@ -23,8 +23,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter.local_copy import LocalCopy
 from girginosvm.daemon.converter.source_host import Program, SourceHost, script
 from girginosvm.daemon.converter.values import not_understood
-
-T = TypeVar("T")
 
 BLOCK_BYTES: Final = 4 * MIB
 CHUNK_BYTES: Final = MIB // 8
@@ -83,7 +81,7 @@ async def clear_rest(target: TargetDisk, start: int) -> None:
         await asyncio.to_thread(copy.finish)
 
 
-async def run_beside(main: Coroutine[Any, Any, T], companion: Coroutine[Any, Any, None]) -> T:
+async def run_beside[T](main: Coroutine[Any, Any, T], companion: Coroutine[Any, Any, None]) -> T:
     """Return the result of ``main``, or raise the first error of either. The companion ends with it."""
     try:
         async with asyncio.TaskGroup() as group:

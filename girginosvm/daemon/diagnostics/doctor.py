@@ -344,7 +344,7 @@ class Doctor:
             async with asyncio.timeout(_HOST_TIMEOUT_S):
                 domains = await self._context.host.domains.observe()
             after = await self._context.read(load)
-        except (Problem, TimeoutError):
+        except Problem, TimeoutError:
             return None
         before = after[0] | dict.fromkeys(own, VmLocation(node, ""))
         earlier = {orphan.id for orphan in find_orphans(domains, before, node, moving)}

@@ -9,6 +9,7 @@ from girginosvm import __version__
 from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import path_checks
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager
@@ -71,7 +72,7 @@ def full_filesystems(config: Settings) -> list[str]:
     problems = []
     for directory in DATA_DIRECTORIES:
         path = config.path(directory)
-        if not path.is_dir():
+        if not path_checks.is_dir(path):
             continue
         file_system = os.statvfs(path)
         free_bytes = file_system.f_bavail * file_system.f_frsize

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.ids import is_uuid
+from girginosvm.core.system import path_checks
 from girginosvm.daemon.api import settings_token
 from girginosvm.features.access.center import service as centers
 from girginosvm.features.access.portal import service as portal
@@ -52,10 +53,10 @@ async def compare_with_host(context: NodeContext) -> tuple[facts.Facts, Expected
             system_uuid=host_stats.system_uuid(),
             lacks_ipv6_name_server=not (config.witness or any(":" in ip for ip in context.host.facts.name_servers())),
             image_count=None if config.witness else len(files),
-            missing_images=tuple(name for name, file in files if not context.image_path(file).exists()),
+            missing_images=tuple(name for name, file in files if not path_checks.exists(context.image_path(file))),
             unknown_images=tuple(
                 str(file)
-                for file in sorted(context.image_path("").glob("*.qcow2"))
+                for file in sorted(path_checks.glob(context.image_path(""), "*.qcow2"))
                 if is_uuid(file.stem) and file.stem not in known
             ),
             token_weakness=weakness.text if weakness and settings_token.is_in_use(reader, config) else "",

@@ -42,7 +42,7 @@ async def host_firewall_facts(
         is_flushed = not config.witness and await _is_flushed()
     except Problem:  # a witness needs no nft, and other checks report that of a node, and the database
         return None
-    except (ValueError, TypeError, KeyError):  # a listing in an unknown form must not end the other checks
+    except ValueError, TypeError, KeyError:  # a listing in an unknown form must not end the other checks
         return None
     needed = [PortRange("tcp", port.number, port.number) for port in listening]
     needed += [] if is_alone else [*_ports_between_nodes(config), *tunnels]
@@ -88,5 +88,5 @@ async def _is_flushed() -> bool:
         text = _NFTABLES_FILE.read_text(encoding="utf-8", errors="replace")
         flushes = re.search(r"^\s*flush\s+ruleset\b", text, re.MULTILINE)
         return bool(flushes) and await systemd_units.is_active("nftables.service")
-    except (OSError, HostError):
+    except OSError, HostError:
         return False

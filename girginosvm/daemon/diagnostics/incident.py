@@ -108,7 +108,7 @@ class Incidents:
         answer = None
         try:
             answer = await ask_node(self._context, node, ListLocalVms(), actor, LocalVms, timeout_s=_HOST_TIMEOUT_S)
-        except (Problem, msgspec.MsgspecError):
+        except Problem, msgspec.MsgspecError:
             pass  # its VMs are then unknown
         finally:
             self._answers[node] = (self._context.clock.monotonic_ms(), answer)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -21,7 +21,6 @@ from girginosvm.features.vm.boot_wait.start_gate import Wait, start_gate
 from girginosvm.state.reader import Reader, Viewpoint
 from girginosvm.state.records import Record
 
-T = TypeVar("T")
 _FRESH_MS: Final = 1000  # for so long, all requests share one answer of the host
 _HOST_TIMEOUT_S: Final = 10.0
 # A request waits for so long. Then it gets the answer before, unless that is too old.
@@ -120,7 +119,7 @@ class OwnHost:
     async def _refresh(self) -> None:
         host, problems = self._context.host, list[str]()
 
-        async def ask(part: str, answer: Awaitable[T]) -> T | None:
+        async def ask[T](part: str, answer: Awaitable[T]) -> T | None:
             try:
                 async with asyncio.timeout(_HOST_TIMEOUT_S):
                     return await answer

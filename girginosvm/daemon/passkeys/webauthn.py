@@ -90,7 +90,7 @@ def parse(text: str) -> Answer:
         client = msgspec.json.decode(decode(json["response"]["clientDataJSON"]), type=_ClientData)
         user_handle = decode(json["response"].get("userHandle") or "")
         return Answer(encode(decode(json["rawId"])), decode(client.challenge), client.origin, user_handle, json)
-    except (msgspec.DecodeError, ValueError, TypeError, KeyError, RecursionError):
+    except msgspec.DecodeError, ValueError, TypeError, KeyError, RecursionError:
         raise unreadable() from None
 
 

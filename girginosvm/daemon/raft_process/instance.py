@@ -14,7 +14,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.log_entries import ApplyHalted
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
-from girginosvm.core.system import start_failure
+from girginosvm.core.system import path_checks, start_failure
 from girginosvm.daemon import seen_entry, service_manager
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.identity import NodeIdentity
@@ -230,8 +230,8 @@ class RaftInstance:
         """
         path = self._config.path("raft", "member.json")
         has_journal = any(name.endswith(SEGMENT_SUFFIX) for name in disk.list_files())
-        if (database.exists() or has_journal) and not path.exists():
-            data = database if database.exists() else self._config.path("raft", "journal")
+        if (path_checks.exists(database) or has_journal) and not path_checks.exists(path):
+            data = database if path_checks.exists(database) else self._config.path("raft", "journal")
             raise HostError("identity-broken", f"{path} is missing, and {data} belongs to the node ID in it")
         node_identity = identity.load_or_create(path, self._clock, self._random_source)
         identity.require_journal(self._directory, journal_exists=has_journal)
@@ -312,7 +312,7 @@ class RaftInstance:
             self._tls_files.create_context(server=True)
         except OSError as error:
             paths = (self._tls_files.ca, self._tls_files.certificate_and_key)
-            missing = [path.name for path in paths if not path.exists()]
+            missing = [path.name for path in paths if not path_checks.exists(path)]
             reason = f"{', '.join(missing)} is missing" if missing else str(error)
             raise HostError(
                 "pki-damaged",

@@ -28,7 +28,7 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import MIB, format_size
-from girginosvm.core.system import durable_files
+from girginosvm.core.system import durable_files, path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.cluster.commands import RecordRecovery
 from girginosvm.features.administration.cluster.responses import LostMember
@@ -101,7 +101,7 @@ def _check_free_space(*directories: Path) -> None:
     If one of them failed, the node would belong to neither the old nor the recovered cluster until a user frees space.
     """
     for directory in directories:
-        if not directory.is_dir():
+        if not path_checks.is_dir(directory):
             continue
         filesystem = os.statvfs(directory)
         free_bytes = filesystem.f_bavail * filesystem.f_frsize

@@ -151,7 +151,7 @@ class CertificateOrderReconciler:
             try:
                 await self._propose(certificate)
                 return
-            except (NoQuorum, Unavailable, OutcomeUnknown):
+            except NoQuorum, Unavailable, OutcomeUnknown:
                 await asyncio.sleep(_STORE_INTERVAL_S)
         await self._propose(certificate)
 

@@ -140,7 +140,7 @@ class QuorumLossReporter:
         """Return the notes that an earlier process has left. Those from before a join or a restore do not count."""
         try:
             notes = msgspec.json.decode(self._path.read_bytes(), type=tuple[_Note, ...])
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return ()
         return tuple(note for note in notes if note.node == self._context.node)
 

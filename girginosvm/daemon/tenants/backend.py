@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -32,7 +32,6 @@ from girginosvm.features.tenants.tenant.errors import hide_details
 from girginosvm.http.tenants.backend import Credential, TenantResult
 from girginosvm.state.reader import Reader
 
-R = TypeVar("R", bound=TenantRequest)
 # Returns the body of the response, or a ``TenantResult`` if a session begins or ends.
 TenantHandler = Callable[[Call, Any], Awaitable[Any]]
 
@@ -107,7 +106,7 @@ class TenantApiBackend:
         self.authorize(type(resolved), tenant)
         await self._agent.read(lambda reader: self._resolve_names(resolved, tenant, reader).check_again(reader))
 
-    async def resolve(self, request: R, tenant: Tenant) -> R:
+    async def resolve[R: TenantRequest](self, request: R, tenant: Tenant) -> R:
         """See ``TenantBackend.resolve``."""
         return await self._agent.read(lambda reader: self._resolve_names(request, tenant, reader))
 
@@ -166,7 +165,7 @@ class TenantApiBackend:
             replayed = call.replayed
         return TenantResult(await call.read(lambda reader: resolved.answer(reader, tenant, value)), replayed)
 
-    def _resolve_names(self, request: R, tenant: Tenant, reader: Reader) -> R:
+    def _resolve_names[R: TenantRequest](self, request: R, tenant: Tenant, reader: Reader) -> R:
         def find_id(name: str, resource: str, text: str) -> str:
             resolve = self._registry.tenant_resolvers[resource]
             found = resolve(reader, tenant, text) or resolve(reader, tenant, normalize_id(text))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import AgentRequest, Command, Query
@@ -21,7 +21,6 @@ from girginosvm.features.vm.console.requests import RecordConsole
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.state.reader import Reader
 
-T = TypeVar("T")
 # Half of the threads that read the database stay free for operators and reconcilers.
 _MAX_PARALLEL_READS: Final = 2
 
@@ -36,7 +35,7 @@ class AgentAccess:
         self.read_slots = asyncio.Semaphore(_MAX_PARALLEL_READS)
         self._query_database = query_database
 
-    async def read(self, fetch: Callable[[Reader], T]) -> T:
+    async def read[T](self, fetch: Callable[[Reader], T]) -> T:
         """Call ``fetch`` in one read transaction, with the same viewpoint as an operator's query."""
         viewpoint = await self.executor.viewpoint()
 
@@ -62,7 +61,7 @@ class Call:
         # Other nodes refuse a tenant's actor, too. So reads are made, and forwarded, in the name of the system.
         self._viewer = Actor("system", "system", tenant.name, Role.VIEWER, tenant.address)
 
-    async def read(self, fetch: Callable[[Reader], T]) -> T:
+    async def read[T](self, fetch: Callable[[Reader], T]) -> T:
         """See ``TenantCall.read``."""
         return await self._agent.read(fetch)
 

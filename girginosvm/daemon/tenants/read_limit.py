@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.clock import Clock
 from girginosvm.daemon.tenants.call import AgentAccess
 from girginosvm.http.portal.admission import Budget, Rate
 from girginosvm.state.reader import Reader
 
-T = TypeVar("T")
 # The milliseconds of one customer, and of all together.
 CUSTOMER_MS: Final = Rate(150, 2000)
 TOTAL_MS: Final = Rate(400, 6000)
@@ -24,7 +23,7 @@ class ReadLimit:
         self._agent = agent
         self._budget = Budget(CUSTOMER_MS, TOTAL_MS, lambda: clock.monotonic_ms() / 1000)
 
-    async def read(self, customer: str, fetch: Callable[[Reader], T]) -> T:
+    async def read[T](self, customer: str, fetch: Callable[[Reader], T]) -> T:
         """Call ``fetch`` in one read transaction. Raises Unavailable ``too-many`` or ``portal-busy``."""
         self._budget.spend(customer)
         used_s = 0.0

@@ -9,7 +9,7 @@ import signal
 import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -22,8 +22,6 @@ from girginosvm.core.system.child_process import own_command
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.worker import protocol
-
-R = TypeVar("R")
 
 SOCKET_NAME: Final = "worker.sock"
 # A process that waits for a dead disk or share cannot be killed. The agent does not wait for it any longer.
@@ -43,7 +41,7 @@ class ProcessWorkers(Workers):
         self._stall_s = stall_s
 
     @contextlib.asynccontextmanager
-    async def _start(self, job: Job[R], meter: TransferMeter) -> AsyncIterator[Served[R]]:
+    async def _start[R](self, job: Job[R], meter: TransferMeter) -> AsyncIterator[Served[R]]:
         kind, low_priority = type(job), job.has_low_priority and self._lowers_priority
         order = protocol.frame(
             protocol.Order(

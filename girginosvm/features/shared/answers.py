@@ -2,14 +2,12 @@
 
 import functools
 import typing
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.sqlite import Row
-
-A = TypeVar("A", bound=msgspec.Struct)
 
 
 class _Fields(NamedTuple):
@@ -20,7 +18,7 @@ class _Fields(NamedTuple):
     times: tuple[tuple[str, str, str, bool], ...]  # the field, both names of its column, and whether it may be null
 
 
-def to_answer(answer: type[A], row: Row, /, **values: Any) -> A:
+def to_answer[A: msgspec.Struct](answer: type[A], row: Row, /, **values: Any) -> A:
     """Fill each field of ``answer`` from the column of the same name, unless ``values`` has the field.
 
     A ``bool`` is made from 0 or 1. A time ``X_at`` comes from the column ``X_at_ms``, or else from ``X_ms``; if the

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from girginosvm.core.action import Command
 from girginosvm.core.backup.jobs import Workers
@@ -24,13 +24,11 @@ if TYPE_CHECKING:
     from girginosvm.hypervisor.packages.interface import Packages
     from girginosvm.hypervisor.release_drivers import Releases
 
-T = TypeVar("T")
-
 
 class ReadFn(Protocol):
     """Reads from the database of this node."""
 
-    def __call__(self, fetch: Callable[[Reader], T], /) -> Awaitable[T]:
+    def __call__[T](self, fetch: Callable[[Reader], T], /) -> Awaitable[T]:
         """Call ``fetch`` with a reader of one consistent state, and return its result."""
 
 
@@ -183,7 +181,7 @@ class NodeContext:
         return path_on_host(path, self.settings.root)
 
 
-def once_per_agent(create: Callable[[NodeContext], T]) -> Callable[[NodeContext], T]:
+def once_per_agent[T](create: Callable[[NodeContext], T]) -> Callable[[NodeContext], T]:
     """Let a function return the same object for each call with a context, so that reconcilers and handlers share it."""
 
     @functools.wraps(create)

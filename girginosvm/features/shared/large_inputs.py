@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
-T = TypeVar("T")
 _MAX_INLINE_ITEMS: Final = 500  # they take a millisecond or two
 
 
-async def compute(item_count: int, function: Callable[[], T]) -> T:
+async def compute[T](item_count: int, function: Callable[[], T]) -> T:
     """Call a function that goes through so many items, in a thread if they are many. No other task may change what it
     uses meanwhile."""
     return function() if item_count <= _MAX_INLINE_ITEMS else await asyncio.to_thread(function)

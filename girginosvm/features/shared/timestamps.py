@@ -1,10 +1,13 @@
 """Times in REST answers."""
 
+import re
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC).replace(tzinfo=None)
 _MILLISECOND: Final = timedelta(milliseconds=1)
+_HOUR_24: Final = re.compile(r"[0-9]{4}-?[0-9]{2}-?[0-9]{2}.24")
+_EARLY_FRACTION: Final = re.compile(r"^([0-9]{4}-[0-9]{2}-[0-9]{2}.[0-9]{2})(:[0-9]{2})?(?=[.,][0-9])")
 
 
 def rfc3339(at_ms: int) -> str:
@@ -22,10 +25,20 @@ def parse_time_ms(text: str) -> int:
     from email.utils import parsedate_to_datetime  # rarely needed
 
     try:
-        time = datetime.fromisoformat(text.strip().upper().removesuffix("UTC").strip())
+        time = _parse_iso_time(text.strip().upper().removesuffix("UTC").strip())
     except ValueError:
         time = parsedate_to_datetime(text)
     return round(time.replace(tzinfo=time.tzinfo or UTC).timestamp() * 1000)
+
+
+def _parse_iso_time(text: str) -> datetime:
+    """Parse a time as Python 3.11 does, because commands have to come to the same result in each release.
+
+    It knows no 24:00, and takes a fraction after the hour or the minute for one of a second.
+    """
+    if _HOUR_24.match(text):
+        raise ValueError("hour must be in 0..23")
+    return datetime.fromisoformat(_EARLY_FRACTION.sub(lambda time: f"{time[1]}{time[2] or ':00'}:00", text))
 
 
 def calendar_day(time_ms: int) -> tuple[int, int, int]:

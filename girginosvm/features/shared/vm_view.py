@@ -1,6 +1,6 @@
 """What the features below ``vm`` may know of a VM. They cannot import its record, which has these fields and more."""
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
@@ -39,15 +39,12 @@ class _Deletable(Protocol):
     def deletion(self) -> str: ...
 
 
-RowT = TypeVar("RowT", bound=_Deletable)
-
-
 def get_vm_state(db: Database, vm: str, *, allow_deleting: bool = True) -> VmState:
     """Return the state of a VM. Raises the errors of ``require_vm``."""
     return require_vm(db.load_one(VmState, "SELECT * FROM vm WHERE id = ?", (vm,)), vm, allow_deleting=allow_deleting)
 
 
-def require_vm(row: RowT | None, vm: str, *, allow_deleting: bool) -> RowT:
+def require_vm[RowT: _Deletable](row: RowT | None, vm: str, *, allow_deleting: bool) -> RowT:
     """Return the row of a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
     if row is None:
         raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=vm))

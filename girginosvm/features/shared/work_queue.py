@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
@@ -18,7 +18,6 @@ _BACKOFF_MAX_S: Final = 60.0
 # A round waits for the answer of a pool twice as long as the last one took, within these limits.
 MIN_PATIENCE_S = 5.0
 _MAX_PATIENCE_S: Final = 60.0
-T = TypeVar("T")
 
 
 class WorkQueue:
@@ -98,12 +97,12 @@ class WorkQueue:
         """
         try:
             yield
-        except (NoQuorum, OutcomeUnknown, Unavailable):
+        except NoQuorum, OutcomeUnknown, Unavailable:
             raise
         except Exception as error:
             self.item_errors[item] = f"{item}: {error.detail if isinstance(error, Problem) else repr(error)}"
 
-    async def ask_pool(self, path: str, question: Callable[[], Awaitable[T]]) -> T:
+    async def ask_pool[T](self, path: str, question: Callable[[], Awaitable[T]]) -> T:
         """Return the answer to a question about a pool, which never comes if its disk or its NFS server is dead.
 
         Raises HostError ``pool-unreadable`` if it is late, and at once until it has come: a call that hangs keeps a
@@ -118,7 +117,7 @@ class WorkQueue:
                     return await answer
         raise HostError("pool-unreadable", phrase("{path} does not answer", path=path))
 
-    async def _get_answer(self, path: str, question: Callable[[], Awaitable[T]], answer: asyncio.Future[T]) -> None:
+    async def _get_answer[T](self, path: str, question: Callable[[], Awaitable[T]], answer: asyncio.Future[T]) -> None:
         clock = asyncio.get_running_loop().time
         asked_s = clock()
         try:

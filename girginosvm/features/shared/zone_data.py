@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -11,20 +11,18 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import Request
 from girginosvm.features.shared.context import NodeContext
 
-R = TypeVar("R", bound=Request)
-
 ZONE_DATA: Final = Path("/usr/share/zoneinfo")
 _NO_ZONES: Final = ("localtime", "posixrules", "posix", "right")
 
 _ZONE_FIELDS: Final = ("time_zone", "schedule_zone")
 
 
-async def add_zone_rules(context: NodeContext, command: R, _: Actor) -> R:
+async def add_zone_rules[R: Request](context: NodeContext, command: R, _: Actor) -> R:
     """The preflight check of a command with time zones. The command itself refuses a zone that has got no rule."""
     return with_zone_rules(command)
 
 
-def with_zone_rules(request: R) -> R:
+def with_zone_rules[R: Request](request: R) -> R:
     """Return the request with the rule of each of its time zones."""
     zones = {name: look_up(text) for name in _ZONE_FIELDS if (text := getattr(request, name, ""))}
     return msgspec.structs.replace(request, **zones)
@@ -39,7 +37,7 @@ def look_up(text: str) -> str:
         for part in wanted.lower().split("/"):
             path = min(entry for entry in path.iterdir() if entry.name.lower() == part and part not in _NO_ZONES)
         content = path.read_bytes()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return wanted
     if not content.startswith(b"TZif"):
         return wanted

@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from girginosvm.core.errors import HostError, Invalid
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import replace_file
 from girginosvm.core.system.tls_without_expiry import ignore_expiry
 from girginosvm.core.texts.phrases import phrase
@@ -140,7 +141,7 @@ class CertificateStore:
         content = (key.strip() + "\n" + "".join(certificate.strip() + "\n" for certificate in certificates)).encode()
         file = self._directory / "authority.pem"
         with self._lock:
-            is_unchanged = file.exists() and file.read_bytes() == content
+            is_unchanged = path_checks.exists(file) and file.read_bytes() == content
             if not is_unchanged:
                 _write(file, content, 0o600)
             updated = self._sync_ca_files()
@@ -152,7 +153,7 @@ class CertificateStore:
         Returns whether one of them changed.
         """
         file = self._directory / "authority.pem"
-        if not file.exists():
+        if not path_checks.exists(file):
             return False
         changed = False
         key, marker, certificates = file.read_text().partition("-----BEGIN CERTIFICATE-----")
@@ -160,7 +161,7 @@ class CertificateStore:
             (self._directory / "ca.key", key, 0o600),
             (self.ca_file, marker + certificates, 0o644),
         ):
-            if not path.exists() or path.read_text() != text:
+            if not path_checks.exists(path) or path.read_text() != text:
                 _write(path, text.encode(), mode)
                 changed = True
         return changed
@@ -173,7 +174,7 @@ class CertificateStore:
         for ca_certificate in ca_certificates:
             try:
                 server_certificate.verify_directly_issued_by(ca_certificate)
-            except (ValueError, TypeError, InvalidSignature):
+            except ValueError, TypeError, InvalidSignature:
                 continue
             return ca_certificate.public_bytes(serialization.Encoding.PEM)
         return b""
@@ -193,7 +194,7 @@ class CertificateStore:
         with self._lock:
             self._sync_ca_files()
             key_file = self._directory / "ca.key"
-            if self.ca_file.exists() or (self._directory / "server.pem").exists():
+            if path_checks.exists(self.ca_file) or path_checks.exists(self._directory / "server.pem"):
                 return _load_ca(key_file, self.ca_file)
             key = new_key()
             certificate = _create_ca_certificate(key, now)
@@ -208,7 +209,7 @@ class CertificateStore:
             certificate = x509.load_pem_x509_certificate(data)
             certificate.verify_directly_issued_by(ca)
             names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        except (OSError, ValueError, TypeError, x509.ExtensionNotFound, InvalidSignature):
+        except OSError, ValueError, TypeError, x509.ExtensionNotFound, InvalidSignature:
             return False
         valid_from = certificate.not_valid_before_utc
         key_matches = _public_key_bytes(key) == _public_key_bytes(certificate)

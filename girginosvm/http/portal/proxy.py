@@ -150,7 +150,7 @@ async def _relay_answer(request: web.Request, answer: aiohttp.ClientResponse) ->
         async for chunk in answer.content.iter_any():
             async with asyncio.timeout(_WRITE_TIMEOUT_S):
                 await response.write(chunk)
-    except (aiohttp.ClientError, OSError):
+    except aiohttp.ClientError, OSError:
         if request.transport is not None:  # so that the client does not take the answer for complete
             request.transport.abort()
     return response

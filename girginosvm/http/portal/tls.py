@@ -46,7 +46,7 @@ def ensure_self_signed(path: Path, host: str, now: datetime) -> PublicCertificat
         stored = public_certificate.read_certificate(path.read_text(errors="replace"), "")
         if stored.names == (host,) and stored.valid_until_ms > (now + _RENEWAL_BEFORE_END).timestamp() * 1000:
             return stored
-    except (FileNotFoundError, Invalid):
+    except FileNotFoundError, Invalid:
         pass  # it is replaced below
     pem = _create_self_signed(host, now)
     replace_file(path, pem, failpoint_name="portal.certificate")

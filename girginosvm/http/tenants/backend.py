@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.tenant_actions import TenantRequest, TenantStreamingRequest
 from girginosvm.core.tenants import CredentialKind, Tenant
-
-R = TypeVar("R", bound=TenantRequest)
 
 
 class Credential(NamedTuple):
@@ -51,7 +49,7 @@ class TenantBackend(Protocol):
         """Raise the reason for which a stream that is open has to end."""
         ...
 
-    async def resolve(self, request: R, tenant: Tenant) -> R:
+    async def resolve[R: TenantRequest](self, request: R, tenant: Tenant) -> R:
         """Return the request with IDs in place of names. Raises NotFound if the tenant's customer lacks an object."""
         ...
 

@@ -113,7 +113,7 @@ class TenantStreams:
             self._count_by_customer -= Counter([tenant.customer])
 
 
-async def _send_chunks(response: web.StreamResponse, chunks: AsyncGenerator[bytes, None]) -> None:
+async def _send_chunks(response: web.StreamResponse, chunks: AsyncGenerator[bytes]) -> None:
     async for chunk in chunks:
         async with asyncio.timeout(_WRITE_TIMEOUT_S):
             await response.write(chunk)

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from girginosvm.core.backup.disks import ByteRange
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.backup.stored_bitmaps import list_bitmaps, read_ranges
 from girginosvm.hypervisor.backup.write_evidence import LogMark, Stamp, clean_end_ns, take_stamp, was_last_written_by
 
@@ -51,7 +52,7 @@ class ChangeLists:
 
     def has_record(self, vm: str) -> bool:
         """Return whether the VM has lists, or its QEMU has carriers."""
-        return self._path(vm).exists()
+        return path_checks.exists(self._path(vm))
 
     def collect(self, vm: str) -> None:
         """Copy the lists out of the files of a QEMU that has ended, or forget them if they prove nothing."""
@@ -81,7 +82,7 @@ class ChangeLists:
     def _read(self, vm: str) -> _Record:
         try:
             return msgspec.json.decode(self._path(vm).read_bytes(), type=_Record)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return _Record({})
 
     def _write(self, vm: str, record: _Record) -> None:

@@ -35,7 +35,7 @@ from girginosvm.hypervisor.backup.freezing import FREEZE_TIMEOUT_S, Freezer
 from girginosvm.hypervisor.backup.nbd import load_library
 from girginosvm.hypervisor.backup.reader import open_disk
 from girginosvm.hypervisor.backup.snapshots.keeper import SnapshotKeeper, TakenSnapshot
-from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.managed_domains import find_running
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 
@@ -218,7 +218,7 @@ class LibvirtDiskExports:
         if vm not in self._calls or self._calls[vm].is_set():
             self._freezer.keep_thawing(vm)
 
-    async def _call(self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT:
+    async def _call[AnswerT](self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT:
         """Call libvirt after the previous call for this VM, whose thread continues when its caller is cancelled."""
         if earlier := self._calls.get(vm):
             try:

@@ -17,6 +17,7 @@ import msgspec
 
 from girginosvm.core.backup.exports import ExportSpec
 from girginosvm.core.errors import disk_error
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.apparmor.confinement import backup_socket_name
 
 
@@ -66,7 +67,7 @@ class ExportFiles:
 
     def list(self) -> tuple[ExportSpec, ...]:
         """Return the requests of all exports, ordered by VM."""
-        found = (self.find(path.stem) for path in sorted(self._directory.glob("*.json")))
+        found = (self.find(path.stem) for path in sorted(path_checks.glob(self._directory, "*.json")))
         return tuple(spec for spec in found if spec is not None)
 
     def remove(self, vm: str) -> None:

@@ -18,6 +18,7 @@ import libvirt_qemu
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
 from girginosvm.hypervisor.libvirt.managed_domains import find_running
@@ -65,11 +66,11 @@ class Freezer:
 
     def marked_vms(self) -> list[str]:
         """Return the VMs whose guests may be frozen."""
-        return [path.stem for path in self._directory.glob(f"*{_SUFFIX}")]
+        return [path.stem for path in path_checks.glob(self._directory, f"*{_SUFFIX}")]
 
     def keep_thawing(self, vm: str) -> None:
         """Ask a guest that may be frozen to thaw, in the background, until it answers."""
-        if self._mark(vm).exists() and vm not in self._thawing:
+        if path_checks.exists(self._mark(vm)) and vm not in self._thawing:
             self._thawing[vm] = asyncio.create_task(self._thaw_until_confirmed(vm))
             self._thawing[vm].add_done_callback(lambda _: self._thawing.pop(vm))
 
@@ -93,7 +94,7 @@ class Freezer:
 
     async def _thaw_until_confirmed(self, vm: str) -> None:
         pause_s = _RETRY_S
-        while self._mark(vm).exists():
+        while path_checks.exists(self._mark(vm)):
             call = asyncio.create_task(self._connection.call_separately(f"thawing {vm}", partial(self.thaw, vm=vm)))
             try:
                 await asyncio.wait([call])
@@ -113,7 +114,7 @@ def _ask(domain: Any, command: str, timeout_s: int) -> None:
 def _thaw(domain: Any, mark: Path) -> Literal["thawed", "refused", "unanswered"]:
     """A frozen guest cannot wait for a turn to be asked. Asking again would not change a refusal."""
     answer: Literal["thawed", "refused"] = "thawed"
-    if mark.exists():
+    if path_checks.exists(mark):
         try:
             _ask(domain, "guest-fsfreeze-thaw", BRIEF_TIMEOUT_S)
         except libvirt.libvirtError as error:

@@ -47,7 +47,7 @@ def take_stamp(path: str) -> Stamp | None:
         own, bases = os.stat(path), [os.stat(base) for base in read_chain(path)]
         if not all(stat.S_ISREG(file.st_mode) for file in (own, *bases)) or not _is_local(own.st_dev):
             return None
-    except (OSError, HostError):
+    except OSError, HostError:
         return None
     if not own.st_ctime_ns % _SECOND_NS:  # the file system has only whole seconds
         return None

@@ -63,7 +63,7 @@ class KernelConnections:
     def _read_record(self) -> Record | None:
         try:
             return msgspec.json.decode(self._file.read_bytes(), type=Record)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return None
 
     def _write_record(self, record: Record) -> None:

@@ -14,6 +14,7 @@ import msgspec
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.converter.disk_server import cache_mode, flushing, share, shared_directory, write_error
 from girginosvm.hypervisor.converter.source_file import SourceFile, ask
@@ -125,7 +126,7 @@ async def _readable_by_root(disk: FileDisk, source: int) -> AsyncIterator[qemu_i
             if not await qemu_nbd.wait_until_ready(server, directory / "disk", poll_s=_POLL_S):
                 raise _server_error(server.result())
             socket = (directory / "disk").rename(private / "disk")  # there the server cannot replace it
-            if socket.is_symlink():  # it could lead to the disk of another VM
+            if path_checks.is_symlink(socket):  # it could lead to the disk of another VM
                 raise _damaged(disk, "qemu-nbd")
             yield qemu_img.Image(qemu_nbd.uri(socket), "raw")
             if server.done() and (end := server.result()).code:

@@ -29,7 +29,7 @@ async def install(job: InstallDrivers) -> DriverResult:
     overlays = {scratch / f"overlay{number}.qcow2": target for number, target in enumerate(job.targets)}
     try:
         result = msgspec.json.decode(record.read_bytes(), type=DriverResult)
-    except (FileNotFoundError, msgspec.MsgspecError):  # one that is cut off was not acted on
+    except FileNotFoundError, msgspec.MsgspecError:  # one that is cut off was not acted on
         try:
             result = await _convert(job, overlays)
         except (HostError, Invalid, OSError) as error:

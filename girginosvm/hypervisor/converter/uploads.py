@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.converter.disk_choice import DiskChoice, distinct_names
 from girginosvm.core.errors import NotFound
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.converter.file_set import Contents, FileSet
@@ -62,7 +63,7 @@ async def _examine_all(directory: Path) -> Contents:
 
 
 def _list_uploads(directory: Path) -> list[SourceFile]:
-    names = (re.fullmatch(r"([0-9]+)-(.+)", path.name) for path in directory.glob("*"))
+    names = (re.fullmatch(r"([0-9]+)-(.+)", path.name) for path in path_checks.glob(directory, "*"))
     ordered = sorted(filter(None, names), key=lambda name: int(name[1]))
     if not ordered:
         raise NotFound("import-source-missing", phrase("the uploaded files are gone; start the import again"))

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.disks.block_devices import SYSFS, read_text
 from girginosvm.hypervisor.process import run
 
@@ -115,7 +116,7 @@ async def lvm_options() -> tuple[str, ...]:
 
 
 def _devices_that_lvm_reads() -> list[str]:
-    if (_LVM_SETTINGS / "devices/system.devices").exists():
+    if path_checks.exists(_LVM_SETTINGS / "devices/system.devices"):
         return []
     devices = (*SYSFS.glob("block/loop*"), *SYSFS.glob("block/drbd*"))
     return sorted({*(device.name for device in devices if is_guest_device(device)), *_lun_names()})

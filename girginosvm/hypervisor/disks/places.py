@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,8 +19,6 @@ from girginosvm.core.host.disk_types import ScannedPlace, Space
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.hypervisor.disks.block_devices import SYSFS, is_disk, layers_below
 from girginosvm.hypervisor.storage import lvm
-
-T = TypeVar("T")
 
 
 class Mount(NamedTuple):
@@ -62,7 +60,7 @@ async def examine(path: str, mounts: list[Mount], timeout_s: float, *, is_pool: 
     return replace(_summarize(below), error=reason)
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     """Each call has a thread of its own, so that those which hang delay no others."""
     result: Future[T] = Future()
 

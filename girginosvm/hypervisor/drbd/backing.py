@@ -16,6 +16,7 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
 from girginosvm.core.storage.sources import File, source_of
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.drbd import logical_volumes
@@ -155,7 +156,7 @@ async def _loop_device_of(disk: ReplicaDisk) -> str:
 
 
 async def _find_loop_device(path: str) -> str:
-    if not Path(path).exists():
+    if not path_checks.exists(Path(path)):
         return ""
     output = await run_checked("losetup", "--noheadings", "--output", "NAME", "--associated", path)
     return output.split()[0] if output.split() else ""

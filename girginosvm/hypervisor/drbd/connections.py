@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.drbd import config, kernel_module, status
 from girginosvm.hypervisor.drbd.resources import DRBDADM_TIMEOUT_S, Applied, Resources, check
 from girginosvm.hypervisor.process import ProcessResult, run
@@ -40,7 +41,7 @@ async def reconnect(resources: Resources, vm: str, *, discard_own_data: bool = F
         raise HostError("replica-refused", f"this host writes to the disks of {vm}")
     options = ["--discard-my-data"] if discard_own_data else []
     marker, peers = resources.path(vm, "discards"), [peer for peer in replica.peers if peer.connection != "connected"]
-    withdraws = marker.exists() and not discard_own_data
+    withdraws = path_checks.exists(marker) and not discard_own_data
     renews = kernel_module.loaded_version() >= 9 and (withdraws or not resource.connections)
     if peers and renews:
         await _renew_connections(resources, spec, resource)

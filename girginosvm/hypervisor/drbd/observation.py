@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.drbd import kernel_module, status
 from girginosvm.hypervisor.drbd.resources import Applied, Resources
 from girginosvm.hypervisor.process import read_lines
@@ -36,7 +37,7 @@ def _describe(resources: Resources, applied: Applied, resource: status.ResourceS
         status.describe(applied.spec, resource, fencing=resources.has_fencing(vm)),
         resources.path(vm, "connected"),
     )
-    if replica.is_compared and not marker.exists():
+    if replica.is_compared and not path_checks.exists(marker):
         marker.touch(mode=0o600)
     discards = resources.path(vm, "discards")
     has_compared_disks = not {"missing", "unknown"} & {replica.disk, replica.peer_disk}
@@ -45,8 +46,8 @@ def _describe(resources: Resources, applied: Applied, resource: status.ResourceS
     return msgspec.structs.replace(
         replica,
         has_failed=applied.complete and replica.disk == "missing",
-        was_connected=marker.exists(),
-        discards=discards.exists(),
+        was_connected=path_checks.exists(marker),
+        discards=path_checks.exists(discards),
     )
 
 
@@ -60,6 +61,6 @@ async def events(resources: Resources) -> AsyncIterator[str]:
                     event, kind, fields = status.parse_line(line)
                     if event == "exists" and kind == "-":  # the end of what was there before
                         yield ""
-                    elif event != "exists" and resources.path(fields.get("name", "-"), "json").exists():
+                    elif event != "exists" and path_checks.exists(resources.path(fields.get("name", "-"), "json")):
                         yield fields["name"]
         await asyncio.sleep(_RETRY_S)

@@ -21,6 +21,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaSpec
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.drbd import backing, config, kernel_module, status
 from girginosvm.hypervisor.drbd.shared_read import SharedRead
 from girginosvm.hypervisor.process import ProcessResult, run, run_checked
@@ -77,7 +78,7 @@ class Resources:
 
     def has_fencing(self, vm: str) -> bool:
         """Return whether fencing may be on."""
-        return self.path(vm, "fencing").exists()
+        return path_checks.exists(self.path(vm, "fencing"))
 
     def applied(self, vm: str) -> Applied | None:
         """Return what a resource was last changed to, or None if this driver has not set it up."""

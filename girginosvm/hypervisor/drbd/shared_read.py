@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class SharedRead(Generic[T]):
+class SharedRead[T]:
     """Call it instead of ``read``. Callers may get the same object, so they must not change it.
 
     Nothing is cached: a caller only gets the result of a read that began after its call, so it sees its own changes.

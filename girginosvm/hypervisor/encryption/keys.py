@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.hypervisor.encryption.interface import NETWORKS, Network
 
@@ -26,7 +27,7 @@ class KeyFiles:
 
     def exist(self) -> bool:
         """Return whether keys were created, and not deleted since."""
-        return self._directory.exists()
+        return path_checks.exists(self._directory)
 
     def ensure(self, node: str) -> dict[Network, str]:
         """Create the keys that are missing or damaged, and return the public ones. Raises HostError."""
@@ -42,7 +43,7 @@ class KeyFiles:
         """Return a private key in base64, or an empty text if there is none."""
         try:
             key = base64.b64decode(self._path(node, network).read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""
         return base64.b64encode(key).decode() if len(key) == _KEY_BYTES else ""
 
@@ -65,7 +66,7 @@ class KeyFiles:
 
     def _create(self, node: str, network: Network) -> None:
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for path in self._directory.glob(f"*.{network}.key"):
+        for path in path_checks.glob(self._directory, f"*.{network}.key"):
             path.unlink()
         write_file(self._path(node, network), base64.b64encode(_new_key()) + b"\n")
         fsync_path(self._directory)

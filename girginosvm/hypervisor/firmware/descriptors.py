@@ -39,7 +39,7 @@ def _supports_uefi(descriptor: Path, secure_boot: bool) -> bool:
             and any(machine.startswith("pc-q35") for machine in machines)
             and Path(code).exists()
         )
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return False  # libvirt reports what is wrong with it
 
 

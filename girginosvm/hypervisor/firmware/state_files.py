@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.hypervisor.storage.qemu_img import Conversion, Image, qemu_img
 
@@ -22,7 +23,7 @@ _MAX_IMAGE_BYTES: Final = 64 * MIB
 
 def variable_files(directory: Path, domain_name: str) -> list[Path]:
     """Return the files with the variables of a domain, whatever its present firmware is."""
-    return sorted(directory.glob(f"{glob.escape(domain_name)}_VARS.*"))
+    return sorted(path_checks.glob(directory, f"{glob.escape(domain_name)}_VARS.*"))
 
 
 def _format_of(path: Path) -> str:
@@ -75,12 +76,12 @@ def write_variable_file(path: Path, content: bytes) -> None:
 def copy_tpm(source: Path, target: Path) -> None:
     """Replace the state of a TPM by that of another. swtpm replaces its files at once, so it may be running."""
     shutil.rmtree(target, ignore_errors=True)
-    for directory in (source, *source.glob("*/")):
+    for directory in (source, *path_checks.glob(source, "*/")):
         copy = target / directory.relative_to(source)
         copy.mkdir(mode=0o700)
         _copy_owner(directory, copy)
         shutil.copymode(directory, copy)
-        for file in directory.glob("tpm*-00.*"):  # not its lock and its temporary files
+        for file in path_checks.glob(directory, "tpm*-00.*"):  # not its lock and its temporary files
             write_file(copy / file.name, file.read_bytes())
             _copy_owner(file, copy / file.name)
         fsync_path(copy)
@@ -103,7 +104,7 @@ def write_tpm(directory: Path, state: bytes) -> None:
         return
     file = directory / _TPM_STATE
     for folder, mode in ((directory.parent, 0o711), (directory, 0o711), (file.parent, 0o700)):
-        if not folder.exists():
+        if not path_checks.exists(folder):
             folder.mkdir()
             folder.chmod(mode)  # whatever the umask is
             fsync_path(folder.parent)

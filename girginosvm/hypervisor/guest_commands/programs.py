@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import libvirt
 import libvirt_qemu
@@ -12,7 +12,6 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.guests.programs import MAX_OUTPUT_BYTES, EndedProgram
 
-_T = TypeVar("_T")
 _MAX_ERROR_LENGTH: Final = 500
 # The guest agent collects up to 16 MiB of each stream. After an answer of that size, libvirt asks the agent nothing
 # more until it restarts, so backups could no longer freeze the guest. This script lets the guest discard the excess.
@@ -73,7 +72,7 @@ def read_result(domain: Any, pid: int, *, timeout_s: int) -> EndedProgram | None
     )
 
 
-def _ask(domain: Any, name: str, arguments: dict[str, Any], kind: type[_T], timeout_s: int) -> _T:
+def _ask[T](domain: Any, name: str, arguments: dict[str, Any], kind: type[T], timeout_s: int) -> T:
     request = msgspec.json.encode({"execute": name, "arguments": arguments}).decode()
     answer = libvirt_qemu.qemuAgentCommand(domain, request, timeout_s, 0)
     try:

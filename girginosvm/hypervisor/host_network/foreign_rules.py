@@ -152,7 +152,7 @@ def _nftables_rules(statements: list[dict[str, Any]], sets: dict[str, list[Any]]
     """A rule of an unknown form may accept anything."""
     try:
         return [rule for each in _without_maps(statements) if (rule := _nftables_rule(each, sets))]
-    except (ValueError, TypeError, LookupError, AttributeError):
+    except ValueError, TypeError, LookupError, AttributeError:
         return [Rule("accept", is_uncertain=True)]
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
+from girginosvm.core.system import path_checks
 
 
 class LeaseFiles:
@@ -60,7 +61,7 @@ class LeaseFiles:
 
     def has_directory(self) -> bool:
         """Return whether the directory was created since the boot."""
-        return self._directory.is_dir()
+        return path_checks.is_dir(self._directory)
 
     def create_directory(self) -> None:
         """Create the directory, unless it exists."""
@@ -98,7 +99,7 @@ class LeaseFiles:
 
     def remove(self, vm: str) -> None:
         """Delete all files of a lease."""
-        for path in self._directory.glob(f"{vm}.*"):
+        for path in path_checks.glob(self._directory, f"{vm}.*"):
             path.unlink(missing_ok=True)
 
     # These two run several times a second for each VM, and would spend most of their time in pathlib.

@@ -202,7 +202,7 @@ class Guard(asyncio.DatagramProtocol):
         """Handle a request, a grant or an offer. Everything else is dropped without an answer."""
         try:
             message = msgspec.json.decode(data[_MAC_BYTES:_MAX_DATAGRAM_BYTES], type=LeaseMessage)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             return
         spec = self._specs.get(message.vm)
         if spec is None or not hmac.compare_digest(data, sign(message, spec.secret)):

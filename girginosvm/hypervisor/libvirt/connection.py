@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent import futures
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import libvirt
 
@@ -24,7 +24,6 @@ from girginosvm.core.host.host_types import DomainEvent
 from girginosvm.hypervisor.apparmor import denials
 from girginosvm.hypervisor.libvirt.states import Switchovers, event_name
 
-AnswerT = TypeVar("AnswerT")
 # With five requests in progress libvirtd stops reading from a connection (max_client_requests). It then misses our
 # keep-alive messages too, and the connection is lost. A request counts until libvirt has finished it, also when its
 # caller was cancelled.
@@ -100,7 +99,7 @@ def to_problem(error: libvirt.libvirtError, action: str) -> HostError:
     return HostError(code, f"{action}: {text}")
 
 
-async def first_answer(ask: Callable[[], Coroutine[Any, Any, AnswerT]]) -> AnswerT:
+async def first_answer[AnswerT](ask: Callable[[], Coroutine[Any, Any, AnswerT]]) -> AnswerT:
     """Ask a question about all domains, and again while the answer is late. Return the answer that comes first.
 
     An attempt gets stuck at a QEMU that has only just begun to hang. The next one sees that it is busy."""
@@ -140,7 +139,7 @@ class LibvirtConnection:
         # Called in asyncio with the ID of the domain, and libvirt's numbers of the event and its detail.
         self.lifecycle_handlers: list[Callable[[str, int, int], None]] = []
 
-    async def call(
+    async def call[AnswerT](
         self,
         action: str,
         work: Callable[[Any], AnswerT],
@@ -195,7 +194,7 @@ class LibvirtConnection:
                 self._last_call_s = time.monotonic()
                 return self._free_calls
 
-    async def call_separately(
+    async def call_separately[AnswerT](
         self,
         action: str,
         work: Callable[[Any], AnswerT],
@@ -234,7 +233,7 @@ class LibvirtConnection:
         finally:
             pool.shutdown(wait=False)
 
-    def wait_for(self, work: Coroutine[Any, Any, AnswerT]) -> AnswerT:
+    def wait_for[AnswerT](self, work: Coroutine[Any, Any, AnswerT]) -> AnswerT:
         """Run ``work`` in the event loop, and wait for it. Only the thread of a call may do this."""
         assert self._loop is not None
         result = asyncio.run_coroutine_threadsafe(work, self._loop)
@@ -267,7 +266,7 @@ class LibvirtConnection:
                 await self._run_in_thread("closing", lambda: _release(connection, self._callbacks), 5)
         self._pool.shutdown(wait=False, cancel_futures=True)
 
-    async def _run_in_thread(
+    async def _run_in_thread[AnswerT](
         self, action: str, work: Callable[[], AnswerT], timeout_s: float, on_finished: Callable[[], None] = _no_callback
     ) -> AnswerT:
         call = self._pool.submit(work)

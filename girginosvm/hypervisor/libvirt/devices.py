@@ -15,6 +15,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.foreign_definition import data_targets, find_losses, find_obstacles
 from girginosvm.hypervisor.growth.hotplug import grow_guest
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -76,7 +77,9 @@ class LibvirtDevices:
                 return False
             # A block device has the size already, and only this call tells the guest.
             present_bytes = domain.blockInfo(target)[0]
-            if present_bytes < size_bytes or (present_bytes == size_bytes and Path(disk.path).is_block_device()):
+            if present_bytes < size_bytes or (
+                present_bytes == size_bytes and path_checks.is_block_device(Path(disk.path))
+            ):
                 self._gate.admit(domain, [disk.path])  # QEMU takes the lock for this, also for a paused guest
                 domain.blockResize(target, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
             return True

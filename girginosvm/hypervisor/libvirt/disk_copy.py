@@ -20,7 +20,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 import libvirt
@@ -46,7 +46,6 @@ from girginosvm.hypervisor.shared_disks.source_xml import source_path
 from girginosvm.hypervisor.storage.directory_pool import disk_size
 from girginosvm.hypervisor.storage.qemu_img import convert, describe, write_zeros
 
-AnswerT = TypeVar("AnswerT")
 # The volume exists, also when it is empty. Without TRANSIENT_JOB libvirt refuses persistent domains.
 # Never SYNCHRONOUS_WRITES: if such a copy is cancelled or fails during a write, QEMU uses freed memory and can crash.
 _FLAGS: Final = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
@@ -129,7 +128,7 @@ class DiskCopier:
                 f"ending the copy of {vm}", lambda connection: _abandon(connection, vm, self._gate, resumes=False)
             )
 
-    async def _wait_for_call(self, vm: str, work: Callable[[Any], AnswerT]) -> AnswerT:
+    async def _wait_for_call[AnswerT](self, vm: str, work: Callable[[Any], AnswerT]) -> AnswerT:
         """Call libvirt, and wait while it does not run, for example during its update. QEMU continues to copy."""
         end = time.monotonic() + _RESTART_TIMEOUT_S
         while True:
@@ -287,7 +286,7 @@ def _continue_copies(connection: Any, spec: _Request, begun: set[str]) -> _State
 
 def _speeds(domain: Any, disks: tuple[DiskSpec, ...], mib_s: int) -> dict[str, int]:
     """Divide a limit among the copies of these disks, in bytes per second, by target name."""
-    jobs = {disk.target: domain.blockJobInfo(disk.target) if mib_s else {} for disk in disks}
+    jobs: dict[str, dict[str, int]] = {disk.target: domain.blockJobInfo(disk.target) if mib_s else {} for disk in disks}
     shares = {target: 1 if job and job["end"] <= job["cur"] else _BUSY_SHARE for target, job in jobs.items()}
     return {target: mib_s * MIB * share // sum(shares.values()) for target, share in shares.items()}
 

@@ -19,11 +19,12 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.host_types import DomainEvent, DomainSpec, ObservedDomain
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.backup.carriers import Carriers
 from girginosvm.hypervisor.firmware.firmware_xml import has_secure_boot, keep_firmware
 from girginosvm.hypervisor.firmware.state_files import TPM_DIRECTORY, VARIABLES_DIRECTORY, variable_files
-from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection, first_answer
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 from girginosvm.hypervisor.libvirt.domain_list import list_domains
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
@@ -187,7 +188,7 @@ class LibvirtDomains:
         """Yield lifecycle, reboot and agent events, and one with an empty id after each new connection."""
         return self._connection.events()
 
-    async def _call_for_vm(
+    async def _call_for_vm[AnswerT](
         self,
         vm: str,
         action: str,
@@ -275,7 +276,7 @@ def create_directories(connection: Any, sockets: Iterable[str], logs: Iterable[s
         for path in sockets:
             directory = Path(path).parent
             with _CREATING_DIRECTORY:
-                if not directory.exists():
+                if not path_checks.exists(directory):
                     owner = file_ownership.detect_qemu_user(connection.getCapabilities())
                     directory.mkdir(parents=True)
                     os.chmod(directory, 0o750)

@@ -156,7 +156,7 @@ async def _addresses() -> tuple[str, ...]:
     """
     try:
         links = json.loads((await run("ip", "-j", "address", "show", max_bytes=_LISTING_BYTES)).out or "[]")
-    except (HostError, ValueError):
+    except HostError, ValueError:
         return ()
     found = [address for link in links for address in link.get("addr_info", ()) if "local" in address]
     found.sort(key=lambda address: (":" in address["local"], address.get("scope") != "global"))

@@ -14,6 +14,7 @@ import libvirt
 
 from girginosvm.core.backup.firmware_files import TPM_FILE, UEFI_FILE
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.firmware import state_files
 from girginosvm.hypervisor.firmware.firmware_xml import VariableFile, find_variable_file
@@ -135,7 +136,7 @@ class LibvirtFirmwareStates:
         with _as_host_error("copy the UEFI variables and the TPM"):
             if source and target and (image := await _read_own_image(source)):
                 await _write_foreign_image(target, image)
-            if (tpms / vm).exists():
+            if path_checks.exists(tpms / vm):
                 await asyncio.to_thread(state_files.copy_tpm, tpms / vm, tpms / clone)
 
     async def read_files(self, vm: str) -> dict[str, bytes]:
@@ -209,7 +210,7 @@ async def _read_own_image(file: VariableFile) -> bytes | None:
         await asyncio.sleep(min(_QUIET_S, max(0.0, version[0] / 1e9 + _QUIET_S - time.time())))
         image = await state_files.read_image(file.path)
         if version == _version(file.path):
-            is_new = file.template.is_file() and image == await state_files.read_image(file.template)
+            is_new = path_checks.is_file(file.template) and image == await state_files.read_image(file.template)
             return None if is_new else image
     raise HostError("uefi-variables-unusable", "cannot read the UEFI variables: the guest keeps changing them")
 

@@ -96,7 +96,7 @@ def _by_agent_or_acpi(domain: Any, request: Callable[[int], object], agent_flag:
                 if _answers(domain):
                     request(agent_flag)
                     return "agent"
-        except (libvirt.libvirtError, HostError):
+        except libvirt.libvirtError, HostError:
             if not domain.isActive():  # it shut down before the agent's answer arrived
                 return "agent"
     request(acpi_flag if domain.connect().getType() == "QEMU" else 0)

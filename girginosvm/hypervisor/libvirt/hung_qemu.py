@@ -17,7 +17,7 @@ import libvirt
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.hung_domains import HUNG_AFTER_S
-from girginosvm.core.system import storage_threads
+from girginosvm.core.system import linux_calls, storage_threads
 from girginosvm.hypervisor.lease.guests import STATUS_DIRECTORY
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 
@@ -55,7 +55,7 @@ def read_status(name: str, vm: str) -> ET.Element | None:
     """Return what libvirt has saved about the running domain with this name and ID, or None."""
     try:
         status = ET.parse(status_path(name)).getroot()
-    except (OSError, ET.ParseError):
+    except OSError, ET.ParseError:
         return None
     return status if status.findtext("domain/uuid") == vm else None
 
@@ -106,7 +106,7 @@ def kill_if_hung(domain: Any) -> None:
         return
     try:
         has_ended = _kill(int(status.get("pid", "")), domain.UUIDString())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
     if not has_ended:
         detail = f"the QEMU of {domain.name()} was killed, but cannot end until its storage answers or fails"
@@ -115,14 +115,14 @@ def kill_if_hung(domain: Any) -> None:
 
 def _kill(pid: int, vm: str) -> bool:
     """Return whether the process has ended. Raises ProcessLookupError unless it is the QEMU of this VM."""
-    process = os.pidfd_open(pid)  # first, so that the signal cannot reach a later process with this number
+    process = linux_calls.pidfd_open(pid)  # first, so that the signal cannot reach a later process with this number
     try:
         name, _, fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")
         was_killed = b"(qemu" in name and fields.startswith(b"Z")  # it has no command line any more
         if not was_killed:
             if vm.encode() not in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
                 raise ProcessLookupError(pid)
-            signal.pidfd_send_signal(process, signal.SIGKILL)
+            linux_calls.pidfd_send_signal(process, signal.SIGKILL)
         poller = select.poll()
         poller.register(process, select.POLLIN)
         return bool(poller.poll(_EXIT_TIMEOUT_S * 1000))

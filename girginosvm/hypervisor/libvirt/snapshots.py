@@ -12,7 +12,7 @@ from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 import libvirt
@@ -24,6 +24,7 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
 from girginosvm.core.host.vm_types import Consistency, SnapshotFiles, SnapshotSpec
 from girginosvm.core.storage.sources import is_rbd
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.system.storage_threads import in_storage_thread
 from girginosvm.hypervisor.backup.freezing import REFUSAL
@@ -50,7 +51,6 @@ _FREEZE_TIMEOUT_S: Final = 60
 _PAUSE_URI: Final = "urn:girginosvm:pause:1"
 _PAUSE_KEY: Final = "girginosvm-pause"
 _PAUSE_ELEMENT: Final = f"metadata/{{{_PAUSE_URI}}}pause"
-AnswerT = TypeVar("AnswerT")
 
 
 class LibvirtSnapshots:
@@ -98,7 +98,7 @@ class LibvirtSnapshots:
         call = asyncio.create_task(self._with_guest(spec.vm, "creating a snapshot", create))
         return await self._wait_for(call, spec.vm, saves_memory=bool(spec.memory_path))
 
-    async def _wait_for(self, call: asyncio.Task[AnswerT], vm: str, *, saves_memory: bool) -> AnswerT:
+    async def _wait_for[AnswerT](self, call: asyncio.Task[AnswerT], vm: str, *, saves_memory: bool) -> AnswerT:
         try:
             return await asyncio.shield(call)
         except asyncio.CancelledError:
@@ -118,7 +118,9 @@ class LibvirtSnapshots:
         """See ``Snapshots``. Nothing is changed unless all parts of the snapshot exist."""
         sources: list[DiskSpec | VolumeSpec] = [spec.volumes.get(disk.path, disk) for disk in spec.disks]
         missing = [source.path for source in sources if not await self._disks.has_snapshot(source, spec.id)]
-        if spec.memory_path and not await in_storage_thread(spec.memory_path, Path(spec.memory_path).exists):
+        if spec.memory_path and not await in_storage_thread(
+            spec.memory_path, path_checks.exists, Path(spec.memory_path)
+        ):
             missing.append(spec.memory_path)
         if missing:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {missing[0]}")
@@ -175,7 +177,7 @@ class LibvirtSnapshots:
         """See ``Snapshots``."""
         await receive_files(files, reader, writer)
 
-    async def _with_guest(self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT | None:
+    async def _with_guest[AnswerT](self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT | None:
         """Returns None if the VM is off."""
 
         def call(connection: Any) -> AnswerT | None:
@@ -231,7 +233,7 @@ def _freeze(domain: Any) -> bool:
     try:
         with agent_turn(domain, "freeze", timeout_s=_FREEZE_TIMEOUT_S, wait_s=2 * _FREEZE_TIMEOUT_S):
             libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-freeze"}', _FREEZE_TIMEOUT_S, 0)
-    except (libvirt.libvirtError, HostError):
+    except libvirt.libvirtError, HostError:
         return False
     return True
 
@@ -291,7 +293,7 @@ def _save_memory(domain: Any, path: str) -> None:
 
 def _load_once(connection: Any, spec: SnapshotSpec) -> None:
     """The guest stays paused, and so writes nothing, until its file is gone."""
-    if find_running(connection, spec.vm) is None and Path(spec.memory_path).exists():
+    if find_running(connection, spec.vm) is None and path_checks.exists(Path(spec.memory_path)):
         _restore_paused(connection, spec)
     domain = find_running(connection, spec.vm)
     if domain is not None and (metadata := metadata_of(domain)):  # the memory has an older generation

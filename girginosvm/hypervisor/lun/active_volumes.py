@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.storage.lun import lun_pool_path, wwid_of
+from girginosvm.core.system import linux_calls
 from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.disks.block_devices import read_text
 from girginosvm.hypervisor.lun import devices, mapper, programs
@@ -80,10 +81,10 @@ def kill_users(path: str) -> None:
         if int(process.name) in (1, os.getpid()):
             continue
         with contextlib.suppress(OSError):  # it has ended, or has more rights than we have
-            handle = os.pidfd_open(int(process.name))  # so that no later process with its ID is hit
+            handle = linux_calls.pidfd_open(int(process.name))  # so that no later process with its ID is hit
             try:
                 if any(file in files for file in open_devices(process)) and not _is_spared(process):
-                    signal.pidfd_send_signal(handle, signal.SIGKILL)
+                    linux_calls.pidfd_send_signal(handle, signal.SIGKILL)
             finally:
                 os.close(handle)
 

@@ -12,7 +12,7 @@ import fcntl
 import os
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.platform import host_names
@@ -21,7 +21,6 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor import process
 
-T = TypeVar("T")
 PROGRAMS: Final = ("multipathd", "dmsetup", "lvm", "sg_persist", "sg_reset", "sg_modes")
 NO_LIMIT_S: Final = 10 * 365 * 86_400.0
 # With the defaults of open-iscsi and multipath, a request waits up to 15 s on a path that has just failed.
@@ -117,7 +116,7 @@ class Work:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._overdue: dict[str, asyncio.Task[Any]] = {}
 
-    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Begin work that goes on even if no caller waits for it."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
@@ -129,7 +128,7 @@ class Work:
         if not task.cancelled():
             task.exception()
 
-    async def read(self, kind: str, work: Coroutine[Any, Any, T], wait_s: float = READ_WAIT_S) -> T:
+    async def read[T](self, kind: str, work: Coroutine[Any, Any, T], wait_s: float = READ_WAIT_S) -> T:
         """Return the result of work that changes nothing. While earlier work of this kind hangs, no more is begun."""
         if kind in self._overdue and not self._overdue[kind].done():
             await asyncio.wait({self._overdue[kind]}, timeout=wait_s)
@@ -143,7 +142,7 @@ class Work:
             if not task.done():
                 self._overdue[kind] = task
 
-    async def change(self, work: Callable[[int], Coroutine[Any, Any, T]], wait_s: float = CHANGE_WAIT_S) -> T:
+    async def change[T](self, work: Callable[[int], Coroutine[Any, Any, T]], wait_s: float = CHANGE_WAIT_S) -> T:
         """Return the result of work that holds the lock, and passes its descriptor to its programs.
 
         It runs to its end even if the caller is cancelled. The caller then waits briefly, so that an agent that stops
@@ -155,7 +154,7 @@ class Work:
             await asyncio.wait({task}, timeout=_CANCEL_WAIT_S)
             raise
 
-    def start_locked(self, work: Callable[[int], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
+    def start_locked[T](self, work: Callable[[int], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
         """Begin work that has the lock from now on. Each program keeps it until the kernel has ended its requests."""
         lock = self._open_lock()
         fcntl.flock(lock, fcntl.LOCK_SH)  # ``wait_for_lock`` has it exclusively only for a moment
@@ -163,7 +162,7 @@ class Work:
         task.add_done_callback(lambda _: os.close(lock))
         return task
 
-    async def attempt(self, work: Coroutine[Any, Any, T]) -> T:
+    async def attempt[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of work that begins no further command once its caller has stopped waiting."""
         task = self.start(work)
         try:
@@ -171,7 +170,7 @@ class Work:
         finally:
             task.cancel()
 
-    async def finish_or_kill(self, task: asyncio.Task[T], wait_s: float) -> T:
+    async def finish_or_kill[T](self, task: asyncio.Task[T], wait_s: float) -> T:
         """Return the result of a task that must have no effect after this call. It may end even if the caller is
         cancelled. Its program is killed if that takes too long, and then never returns from the kernel."""
         try:
@@ -183,7 +182,7 @@ class Work:
             if task.cancel():
                 await asyncio.wait({task}, timeout=_KILL_WAIT_S)
 
-    async def result(self, task: asyncio.Task[T], wait_s: float) -> T:
+    async def result[T](self, task: asyncio.Task[T], wait_s: float) -> T:
         """Return the result of a task, or raise HostError ``pool-unavailable`` if it does not end in time."""
         await asyncio.wait({task}, timeout=wait_s)
         if not task.done():

@@ -10,7 +10,7 @@ import contextlib
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.lun import RESERVATION_TYPE, LunReservation
@@ -19,7 +19,6 @@ from girginosvm.hypervisor.lun import devices, programs, scsi, service
 from girginosvm.hypervisor.lun.programs import Output, Work
 from girginosvm.hypervisor.lun.scsi import Command, Order
 
-T = TypeVar("T")
 # A question that has no answer after this time is also asked on the next path.
 _NEXT_PATH_S: Final = 1.0
 _CONTROL_PAGE: Final = 0x0A
@@ -112,7 +111,7 @@ class Reservations:
             return False
         raise self._error(command, outputs)
 
-    async def _ask(self, command: Command, parse: Callable[[Output], T]) -> T:
+    async def _ask[T](self, command: Command, parse: Callable[[Output], T]) -> T:
         """Return the first answer to a question. A path that has just failed does not delay it for long."""
         waiting, outputs = self._paths(), []
         asked: set[asyncio.Task[Output]] = set()

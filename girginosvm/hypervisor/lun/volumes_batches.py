@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
-from typing import Generic, TypeVar
-
-ResultT = TypeVar("ResultT")
 
 
-class Batches(Generic[ResultT]):
+class Batches[ResultT]:
     """Runs one command at a time, for the items of all callers that have waited. None gets the answer of a command that
     began before its call, so each sees all changes that had ended by then."""
 

@@ -10,6 +10,7 @@ import time
 from typing import Final
 
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system import linux_calls
 
 # QEMU has so much of a disk on its way at a time. While that waits, the guest would stand still for each further disk
 # that QEMU begins to copy. So a connection may send it early, with room for the headers, and the wait follows.
@@ -24,7 +25,7 @@ class RateLimit:
     def __init__(self, mib_s: int) -> None:
         self._bytes_per_s = mib_s * MIB
         self._head_start_bytes = HEAD_START_BYTES
-        self._due = os.memfd_create("rate-limit")  # the time at which all that was counted may have been sent
+        self._due = linux_calls.memfd_create("rate-limit")  # the time at which all that was counted may have been sent
         os.pwrite(self._due, _TIME.pack(0), 0)
         self._ended = os.eventfd(0)
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import linux_calls
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.hung_qemu import read_status, status_path
 from girginosvm.hypervisor.libvirt.managed_domains import find_running
@@ -59,7 +60,7 @@ async def wait_for_confirmed_exit(name: str, vm: str) -> bool:
         if status is None:
             return False
         await _wait_for_exit(int(status.get("pid", "")), status_path(name))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return _is_confirmed(read_status(name, vm))
 
@@ -74,7 +75,7 @@ async def _wait_for_exit(pid: int, status: Path) -> None:
     That takes seconds for a large guest. QEMU has closed its disks before, and can run nothing any more.
     """
     loop, has_ended = asyncio.get_running_loop(), asyncio.Event()
-    process = os.pidfd_open(pid)
+    process = linux_calls.pidfd_open(pid)
     try:
         loop.add_reader(process, has_ended.set)
         while not has_ended.is_set() and _has_memory(pid):

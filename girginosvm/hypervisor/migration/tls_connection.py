@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from girginosvm.core.system import linux_calls
 from girginosvm.hypervisor.migration.rate_limit import RateLimit
 
 _CHUNK_BYTES: Final = 256 * 1024
@@ -120,7 +121,7 @@ def _set_tcp_options(connection: socket.socket) -> None:
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (
         (socket.TCP_NODELAY, 1),
-        (socket.TCP_NOTSENT_LOWAT, 2 * _CHUNK_BYTES),  # the paused guest waits for what QEMU believes to be sent
+        (linux_calls.TCP_NOTSENT_LOWAT, 2 * _CHUNK_BYTES),  # the paused guest waits for what QEMU believes to be sent
         (socket.TCP_USER_TIMEOUT, 1000 * _DEAD_PEER_S),
         (socket.TCP_KEEPIDLE, _KEEPALIVE_S),
         (socket.TCP_KEEPINTVL, _KEEPALIVE_S),

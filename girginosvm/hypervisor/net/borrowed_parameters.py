@@ -46,7 +46,7 @@ class BorrowedParameters:
     def _read(self) -> dict[str, _Change]:
         try:
             return msgspec.json.decode(self._record.read_bytes(), type=dict[str, _Change])
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return {}
 
     def _write(self, changes: dict[str, _Change]) -> None:

@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -32,7 +32,6 @@ _LISTING_BYTES: Final = 64 << 20
 _IPV4: Final = 2
 _UNICAST: Final = 1
 _KERNEL_PROTOCOL: Final = 2
-ResultT = TypeVar("ResultT")
 
 
 class NetlinkBridges:
@@ -183,7 +182,7 @@ async def _list_bridges() -> list[tuple[int, ObservedBridge]]:
     return sorted(bridges, key=lambda pair: pair[1].name)
 
 
-def _netlink(work: Callable[[Any], ResultT]) -> ResultT:
+def _netlink[ResultT](work: Callable[[Any], ResultT]) -> ResultT:
     from pyroute2 import IPRoute
     from pyroute2.netlink.exceptions import NetlinkError
 

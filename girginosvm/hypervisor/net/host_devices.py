@@ -59,7 +59,7 @@ def _speed_mbit_s(device: NetworkDevice) -> int:
         return 0
     try:
         return max(0, int(Path("/sys/class/net", device.name, "speed").read_bytes()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -13,14 +13,14 @@ import re
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from girginosvm.core.host.package_types import JobResult, PackageJob
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 
-T = TypeVar("T")
 INTERRUPTED: Final = "the package manager was interrupted"
 _KEPT_JOBS: Final = 20
 _OUTPUT_BYTES: Final = 64 << 10
@@ -32,11 +32,11 @@ def without_secrets(text: str) -> str:
     return _URL_SECRETS.sub("", text)
 
 
-def read_record(path: Path, kind: type[T]) -> T | None:
+def read_record[T](path: Path, kind: type[T]) -> T | None:
     """Return what ``write_record`` has written, or None."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return None
 
 
@@ -54,7 +54,7 @@ class JobFiles:
     def result(self, job_id: str) -> JobResult | None:
         """Return how far a job has got, or None for an unknown one."""
         file = self._folder / f"{job_id}.job"
-        if not file.exists():
+        if not path_checks.exists(file):
             return None
         result: JobResult | None = JobResult("running")
         if not _is_locked(file):
@@ -99,7 +99,7 @@ class JobFiles:
                     file.with_suffix(suffix).unlink(missing_ok=True)
 
     def _files_of(self, action: str) -> list[Path]:
-        return [file for file in self._folder.glob("*.job") if _read_end(file) == action]
+        return [file for file in path_checks.glob(self._folder, "*.job") if _read_end(file) == action]
 
 
 def _is_locked(path: Path) -> bool:

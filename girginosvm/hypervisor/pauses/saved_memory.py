@@ -15,6 +15,7 @@ import libvirt
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.vm_types import UNFINISHED_MEMORY
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.libvirt.managed_domains import require_domain
 from girginosvm.hypervisor.libvirt.processors import record_origin
@@ -35,9 +36,9 @@ def save(connection: Any, vm: str, path: Path) -> None:
         unfinished.unlink(missing_ok=True)
         with writing_behind(str(unfinished)):
             domain.save(str(unfinished))
-    elif path.exists():
+    elif path_checks.exists(path):
         return
-    elif domain.state() != _SAVED or not unfinished.exists():
+    elif domain.state() != _SAVED or not path_checks.exists(unfinished):
         raise HostError("domain-off", "cannot save the memory of the VM: it is not running")
     try:
         os.chmod(unfinished, 0o600)

@@ -6,7 +6,7 @@ import asyncio
 import errno
 import os
 from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -19,7 +19,6 @@ from girginosvm.hypervisor.pool_disks import contents, inventory
 from girginosvm.hypervisor.pool_disks.contents import Stamp
 from girginosvm.hypervisor.process import run_checked
 
-T = TypeVar("T")
 HAS_DATA: Final = phrase("it has data of an unknown kind")
 _TIMEOUT_S: Final = 20.0
 _MAX_PARALLEL: Final = 4
@@ -88,7 +87,7 @@ async def find_encrypted(pool: str) -> list[tuple[str, Stamp]]:
                 if stamp is None or stamp.pool != pool or not stamp.has_keys:
                     return None
                 signatures = await find_signatures(f"/dev/{name}")
-        except (OSError, HostError):
+        except OSError, HostError:
             return None
         return stamp if any(each.is_of(stamp) for each in signatures) else None
 
@@ -139,7 +138,7 @@ def _has_stayed_ours(stamp: Stamp, signatures: list[_Signature]) -> bool:
     return all(own) or (stamp.is_encrypted and any(own))
 
 
-def _read(path: str, open_disk: Callable[[str, int], int], read: Callable[[int], T]) -> T:
+def _read[T](path: str, open_disk: Callable[[str, int], int], read: Callable[[int], T]) -> T:
     if path in _being_read:
         raise TimeoutError
     _being_read.add(path)

@@ -11,6 +11,7 @@ from typing import Final
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.pool_paths import DATA_DIRECTORY
 from girginosvm.core.storage.pool_keys import KeyPlace
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.pool_disks.unlocking import KEY_MISSING
@@ -30,7 +31,9 @@ class KeyFiles:
 
     def pools(self) -> list[str]:
         """See ``HostKeys``."""
-        return sorted({file.stem for file in self._directory.glob("*") if file.suffix in _SUFFIXES.values()})
+        return sorted(
+            {file.stem for file in path_checks.glob(self._directory, "*") if file.suffix in _SUFFIXES.values()}
+        )
 
     def has_tpm(self) -> bool:
         """See ``HostKeys``."""
@@ -38,7 +41,7 @@ class KeyFiles:
 
     def place(self, pool: str) -> KeyPlace:
         """See ``HostKeys``."""
-        return next((place for place in _SUFFIXES if self._file(pool, place).exists()), "missing")
+        return next((place for place in _SUFFIXES if path_checks.exists(self._file(pool, place))), "missing")
 
     async def read(self, pool: str) -> str:
         """See ``HostKeys``."""

@@ -13,6 +13,7 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.pool_disks import group_of
 from girginosvm.core.storage.pool_keys import NO_CRYPTSETUP
+from girginosvm.core.system import linux_calls
 from girginosvm.core.texts.messages import Message
 from girginosvm.hypervisor.pool_disks import contents, examination, inventory, thin_pool, writes
 from girginosvm.hypervisor.pool_disks.examination import mapping_of
@@ -33,7 +34,7 @@ _FORMAT: Final = (
 
 @contextlib.contextmanager
 def _in_memory(content: bytes) -> Iterator[int]:
-    with os.fdopen(os.memfd_create("girginosvm"), "r+b", buffering=0) as file:
+    with os.fdopen(linux_calls.memfd_create("girginosvm"), "r+b", buffering=0) as file:
         file.write(content)
         yield file.fileno()
 

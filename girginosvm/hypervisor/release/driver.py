@@ -25,7 +25,7 @@ from girginosvm.core.host.release_types import (
     VerifiedBundle,
     version_key,
 )
-from girginosvm.core.system import durable_files
+from girginosvm.core.system import durable_files, path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.release import bundle_file, signatures
 
@@ -154,7 +154,7 @@ class HostReleases:
     def _kept_directory(self) -> Path:
         """The installer replaces the directory by two renames. Between them, it has another name."""
         moved = self._kept.with_suffix(".old")
-        return moved if not self._kept.exists() and moved.exists() else self._kept
+        return moved if not path_checks.exists(self._kept) and path_checks.exists(moved) else self._kept
 
     def _public_key(self) -> str:
         return _read(self._kept_directory() / bundle_file.SIGNER).decode("utf-8", "replace").strip()

@@ -10,6 +10,7 @@ from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.storage.kinds import LUN, RBD, kind_of
 from girginosvm.core.storage.lun import LunLog
 from girginosvm.core.storage.shared import DiskClient, RecordClients, SharedPoolSpec, SharedPoolState
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.shared_storage.lun_connections import LunConnections
@@ -38,7 +39,7 @@ class HostSharedPools:
         self._ceph_pools: CephPools | None = None
         self._nfs_pools: NfsPools | None = None
         self._nfs_volumes: PoolDriver | None = None
-        if self._ceph_directory.is_dir():
+        if path_checks.is_dir(self._ceph_directory):
             self._ceph()  # the definitions of running guests need the settings of their pools at once
 
     @property
@@ -69,7 +70,7 @@ class HostSharedPools:
     async def connected(self) -> tuple[str, ...]:
         """See ``SharedPools``."""
         on_ceph = await self._ceph_pools.connected() if self._ceph_pools else ()
-        on_nfs = await self._nfs().connected() if self._nfs_pools or MOUNT_POINTS.is_dir() else ()
+        on_nfs = await self._nfs().connected() if self._nfs_pools or path_checks.is_dir(MOUNT_POINTS) else ()
         return tuple(sorted((*on_ceph, *on_nfs, *self._lun_connections.load())))
 
     async def probe(self, path: str) -> SharedPoolState:

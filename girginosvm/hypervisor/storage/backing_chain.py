@@ -52,7 +52,7 @@ def _backing_name(path: str) -> str:
             name = os.pread(descriptor, min(length, _MAX_NAME_BYTES), offset) if 0 < offset < 1 << 32 else b""
         finally:
             os.close(descriptor)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
     except OSError as error:
         raise HostError("volume-failed", f"cannot read the disk {path}: {error.strerror}") from error

@@ -22,6 +22,7 @@ from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.system.storage_threads import in_storage_thread
 from girginosvm.hypervisor import file_ownership
@@ -60,7 +61,7 @@ class DirectoryVolumes:
 
     async def list_disks(self, place: str) -> frozenset[str]:
         """Return the paths of all files in a directory."""
-        return await asyncio.to_thread(lambda: frozenset(map(str, Path(place).glob("*"))))
+        return await asyncio.to_thread(lambda: frozenset(map(str, path_checks.glob(Path(place), "*"))))
 
     async def require_pool(self, path: str) -> None:
         """Raise nothing: a directory with its marker is a whole pool."""
@@ -76,7 +77,7 @@ class DirectoryVolumes:
     async def ensure(self, spec: VolumeSpec) -> None:
         """Create the volume unless it exists. Raises HostError ``disk-full`` and leaves no file then."""
         target = Path(spec.path)
-        if await in_storage_thread(target, target.exists):
+        if await in_storage_thread(target, path_checks.exists, target):
             await in_storage_thread(target, _check_existing, target, spec)
             return
         partial = self._partial_of(target)
@@ -130,7 +131,7 @@ class DirectoryVolumes:
 
     def _remove_leftovers(self, path: str, vms: Collection[str] | None) -> tuple[str, ...]:
         removed = []
-        for partial in sorted(set(Path(path).glob(f".*{_PARTIAL_SUFFIX}")) - self._building):
+        for partial in sorted(set(path_checks.glob(Path(path), f".*{_PARTIAL_SUFFIX}")) - self._building):
             if self._is_own(partial, vms) and not self._is_new_scratch_file(partial):
                 partial.unlink(missing_ok=True)
                 removed.append(str(partial))
@@ -203,7 +204,7 @@ def _publish(partial: Path, target: Path, mode: int) -> None:
 
 def _remove(path: Path) -> None:
     path.unlink(missing_ok=True)
-    if path.parent.is_dir():
+    if path_checks.is_dir(path.parent):
         fsync_path(path.parent)
 
 

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import IO, BinaryIO, Final, TypeVar
+from typing import IO, BinaryIO, Final
 
 from girginosvm.core.backup.exports import ExportedDisk
 from girginosvm.core.errors import HostError, Invalid, disk_error
@@ -20,6 +20,7 @@ from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.core.host.image_types import UploadFacts
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.parsing.units import format_size
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.backup import file_copy
@@ -33,7 +34,6 @@ _SUFFIXES: Final = ("qcow2", "raw", "qcow2.part", "raw.part")
 _THREADS: Final = 4
 _SHA512_DIGITS: Final = 128
 _RANGE_NOT_SATISFIABLE: Final = 416
-ResultT = TypeVar("ResultT")
 Progress = Callable[[int, int], None]
 Check = Callable[[Path], Awaitable[None]]
 CheckCancelled = Callable[[], None]  # raises when the caller was cancelled
@@ -130,7 +130,7 @@ class ImageStore:
         except OSError as error:
             raise disk_error("image-unreadable", "the ISO file", error) from error
         finally:
-            if not target.exists():
+            if not path_checks.exists(target):
                 copy.unlink(missing_ok=True)
         return facts
 
@@ -172,7 +172,7 @@ class ImageStore:
         """Like ``ensure``, with bytes from another node."""
         partial = partial_path(target)
         received = await asyncio.to_thread(_check_space, partial, size_bytes)
-        if not target.exists() and received < size_bytes:
+        if not path_checks.exists(target) and received < size_bytes:
             try:
                 await bring(partial, received)
             except OSError as error:
@@ -186,7 +186,7 @@ class ImageStore:
     async def _publish(self, target: Path) -> None:
         """Run ``check`` on the complete file and rename it."""
         partial = partial_path(target)
-        if not partial.exists():
+        if not path_checks.exists(partial):
             return
         try:
             if self._check is not None:
@@ -203,11 +203,11 @@ class ImageStore:
 
     async def remove_leftovers(self, directory: Path, keep: frozenset[str]) -> tuple[str, ...]:
         """See ``Images``. An upload has a second name, ``upload-*.part``, until its image is recorded."""
-        uploads = sorted(directory.glob("upload-*.part"))
+        uploads = sorted(path_checks.glob(directory, "upload-*.part"))
         unrecorded = {file.stat().st_ino for file in uploads}
         removed = [
             file
-            for file in sorted(directory.glob("*"))
+            for file in sorted(path_checks.glob(directory, "*"))
             if file.name.partition(".")[0] not in keep and _is_image_file(file)
             if file.suffix == ".part" or file.stat().st_ino in unrecorded
         ]
@@ -215,7 +215,7 @@ class ImageStore:
             file.unlink(missing_ok=True)
         return tuple(map(str, (*removed, *uploads)))
 
-    async def _cancellable(self, work: Callable[[CheckCancelled], ResultT]) -> ResultT:
+    async def _cancellable[ResultT](self, work: Callable[[CheckCancelled], ResultT]) -> ResultT:
         stop = threading.Event()
 
         def check_cancelled() -> None:
@@ -278,7 +278,7 @@ def _verify(
 ) -> ImageFacts:
     """Return the facts of ``target`` if it has the right content. Else run ``fetch`` and verify the partial file, which
     is deleted when it is wrong."""
-    if target.exists():
+    if path_checks.exists(target):
         facts = _inspect(target, check_cancelled)
         if _has_checksum(target, facts, sha256, check_cancelled):
             partial_path(target).unlink(missing_ok=True)
@@ -309,7 +309,7 @@ def _rename(partial: Path, target: Path) -> None:
 def _check_space(partial: Path, size: int) -> int:
     """Return the number of bytes received so far. Raises HostError ``disk-full`` when the rest does not fit."""
     file_ownership.ensure_directory(partial.parent, 0o755)
-    received = partial.stat().st_size if partial.exists() else 0
+    received = partial.stat().st_size if path_checks.exists(partial) else 0
     if received > size:
         partial.unlink()
         received = 0

@@ -70,7 +70,7 @@ def is_signed(index: bytes, signature: bytes, key: bytes) -> bool:
         else:
             public = Ed25519PublicKey.from_public_bytes(base64.b64decode(key, validate=False))
         public.verify(base64.b64decode(signature, validate=False), index)
-    except (InvalidSignature, ValueError, binascii.Error):
+    except InvalidSignature, ValueError, binascii.Error:
         return False
     return True
 

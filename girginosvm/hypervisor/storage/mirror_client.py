@@ -23,6 +23,7 @@ from urllib.parse import unquote, urlsplit
 
 from girginosvm.core.errors import HostError, Invalid, SafetyCheckFailed
 from girginosvm.core.parsing.text import redact_url
+from girginosvm.core.system.host_ca import client_context
 
 _TIMEOUT_S: Final = 30.0
 # At least so many bytes have to arrive in this time. Otherwise a very slow mirror would block a thread for ever.
@@ -245,7 +246,7 @@ def http_response(
     try:
         port = url.port or (443 if secure else 80)
         addresses = resolve_safely(host, port, trusted=is_trusted(source, trusted), resolve=resolve)
-        context = ssl.create_default_context() if secure else None
+        context = client_context() if secure else None
         connection = PinnedConnection(host, port, addresses, context)
         connection.connect()
         timeout = StallTimeout(connection.sock, window_s=window_s)

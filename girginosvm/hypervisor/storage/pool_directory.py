@@ -14,6 +14,7 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.host import pool_paths
 from girginosvm.core.ids import is_uuid
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership, selinux
 
@@ -31,7 +32,7 @@ def ensure(path: Path, root: Path | None = None) -> None:
     OSError."""
     if reason := unsuitable_reason(path, root):
         raise HostError("pool-unsuitable", reason)
-    if not path.exists():
+    if not path_checks.exists(path):
         file_ownership.ensure_directory(path, 0o755)
     if not _contents(path):
         selinux.label_pool(path)
@@ -57,20 +58,20 @@ def read_marker(path: Path) -> str | None:
     try:
         with open(path / MARKER, encoding="ascii", errors="ignore") as file:
             return file.read(_MARKER_LENGTH)
-    except (FileNotFoundError, NotADirectoryError):
-        is_pool = path.is_dir() and (_is_pool(path) or any(_is_volume(name) for name in os.listdir(path)))
+    except FileNotFoundError, NotADirectoryError:
+        is_pool = path_checks.is_dir(path) and (_is_pool(path) or any(_is_volume(name) for name in os.listdir(path)))
         return "" if is_pool else None
 
 
 def unsuitable_reason(path: Path, root: Path | None = None) -> str:
     """Return why ``path`` cannot be a pool, or an empty string. ``root`` is that of ``DirectoryVolumes``."""
     real = Path(os.path.realpath(path))
-    if real.is_dir() and any(_is_volume(name) for name in os.listdir(real)):
+    if path_checks.is_dir(real) and any(_is_volume(name) for name in os.listdir(real)):
         return ""  # VMs use it already; an earlier release may have allowed this path
     if root is not None and (reason := pool_paths.reserved_reason(_path_below(real, root))):
         return f"{path} cannot be a storage pool: {reason}"
-    existing = next(parent for parent in (real, *real.parents) if parent.exists())
-    if not existing.is_dir():
+    existing = next(parent for parent in (real, *real.parents) if path_checks.exists(parent))
+    if not path_checks.is_dir(existing):
         return f"{existing} is not a directory"
     if existing == real:
         if _is_pool(real):
@@ -95,7 +96,7 @@ def _path_below(real: Path, root: Path) -> str:
 
 def _is_pool(path: Path) -> bool:
     """Whether it has our marker, or the owner and mode that release 0.1.0 set."""
-    if (path / MARKER).exists():
+    if path_checks.exists(path / MARKER):
         return True
     status, group = path.stat(), file_ownership.qemu_gid()
     has_owner_and_mode = (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)) == (0, group, 0o755)

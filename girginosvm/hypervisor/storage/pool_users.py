@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.storage.pool_directory import MARKER, USER_PREFIX
 
 _RENEWAL_S: Final = 3600
@@ -24,7 +25,7 @@ def announce(directory: Path, node: str, name: str) -> None:
     """Record that a node uses a pool. A mount point without its pool gets no file, and neither does a full pool."""
     file = directory / f"{USER_PREFIX}{node}"
     with contextlib.suppress(OSError):
-        if _user_of(file, _RENEWAL_S) != name and (directory / MARKER).exists():
+        if _user_of(file, _RENEWAL_S) != name and path_checks.exists(directory / MARKER):
             descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o644)
             with open(descriptor, "w", encoding="utf-8") as opened:
                 opened.write(name)
@@ -35,7 +36,7 @@ def other_users(directory: Path, node: str, name: str) -> tuple[str, ...]:
 
     A host gets a new ID when it leaves a cluster, so its own name is left out, too.
     """
-    files = set(directory.glob(f"{USER_PREFIX}*")) - {directory / f"{USER_PREFIX}{node}"}
+    files = set(path_checks.glob(directory, f"{USER_PREFIX}*")) - {directory / f"{USER_PREFIX}{node}"}
     return tuple(sorted({_user_of(file, _VALID_S) for file in files} - {"", name}))
 
 

@@ -19,6 +19,7 @@ from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.storage.sources import Device, File, Rbd, needs_network, qemu_address, source_of
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.storage_threads import is_remote_file
 from girginosvm.hypervisor.process import NOT_SANDBOXED, ProcessResult, run
 from girginosvm.hypervisor.sandbox import descriptor_path, lend, without_network
@@ -66,7 +67,7 @@ def node_options(path: str) -> dict[str, str]:
     or a file below /dev."""
     source = source_of(path)
     if isinstance(source, File | Device) and not is_remote_file(path):
-        source = Device(source.path) if Path(source.path).is_block_device() else File(source.path)
+        source = Device(source.path) if path_checks.is_block_device(Path(source.path)) else File(source.path)
     return qemu_address(source).options
 
 

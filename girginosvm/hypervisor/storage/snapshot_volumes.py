@@ -12,6 +12,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, VolumeSpec
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.storage.sources import is_rbd
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.storage_threads import in_storage_thread, is_remote_file
 from girginosvm.hypervisor.storage import lvm, qemu_img
 from girginosvm.hypervisor.storage.differing_blocks import write_differences
@@ -39,7 +40,7 @@ async def revert_disk(volume: VolumeSpec, snapshot: str, disk: DiskSpec, size_by
             finally:
                 await asyncio.wait({swap})
             return
-    if not is_remote_file(disk.path) and Path(disk.path).is_block_device():
+    if not is_remote_file(disk.path) and path_checks.is_block_device(Path(disk.path)):
         await write_differences(volume, snapshot, disk.path)
     else:
         await write_snapshot(volume, snapshot, disk)

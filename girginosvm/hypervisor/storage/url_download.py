@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import http.client
 import re
-import ssl
 from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urljoin, urlsplit
 
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.parsing.text import redact_url
+from girginosvm.core.system.host_ca import client_context
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.storage import mirror_client
 
@@ -69,7 +69,7 @@ def _get(url: str, trusted: Sequence[str]) -> tuple[http.client.HTTPResponse, mi
         addresses = mirror_client.resolve_safely(
             host, port, trusted=mirror_client.is_trusted(url, trusted), resolve=mirror_client.resolve_with_system
         )
-        context = ssl.create_default_context() if is_secure else None
+        context = client_context() if is_secure else None
         connection = mirror_client.PinnedConnection(host, port, addresses, context)
         connection.connect()
         timeout = mirror_client.StallTimeout(connection.sock)

@@ -36,7 +36,7 @@ def read_mark(text: str) -> Mark:
     """Parse the element. One that cannot be read counts as empty, so that its warm standby is replaced."""
     try:
         return msgspec.json.decode(ET.fromstring(text).text or "", type=Mark)
-    except (ET.ParseError, msgspec.MsgspecError):
+    except ET.ParseError, msgspec.MsgspecError:
         return Mark()
 
 

@@ -20,6 +20,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import NodeRemoved, SnapshotRejected, UpgradeRequired
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.disk_space import require_space
 from girginosvm.raft.apply.state_machine import StateMachine
 from girginosvm.raft.log.disk import Disk
@@ -146,7 +147,7 @@ class SnapshotFiles:
                     return ChunkRead(peer, snapshot, offset, self._disk.read_at(self._created[1], offset, length))
                 case StartReceive(snapshot):
                     self._remove(COMPLETE_MARKER, RECEIVED_FILE)
-                    if self._path.is_dir():  # not with a simulated disk
+                    if path_checks.is_dir(self._path):  # not with a simulated disk
                         # Twice: as a file, and in the database's write-ahead log when it is installed.
                         require_space(self._path, 2 * snapshot.size)
                     self._disk.create(RECEIVED_FILE, snapshot.size)

@@ -272,5 +272,5 @@ def _has_valid_conf(offer: SnapshotOffer) -> bool:
     """The member list of the offer can be decoded."""
     try:
         return bool(msgspec.msgpack.decode(offer.conf_history, type=ConfHistory).known)
-    except (msgspec.MsgspecError, UnicodeError):
+    except msgspec.MsgspecError, UnicodeError:
         return False

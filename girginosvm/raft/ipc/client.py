@@ -68,7 +68,7 @@ async def fetch_status(path: Path, *, release: str) -> Status | None:
                     message = decode_server_message(await read_frame(reader))
                     if isinstance(message, Response):
                         return message.status
-    except (OSError, asyncio.IncompleteReadError, TimeoutError, msgspec.MsgspecError, ValueError):
+    except OSError, asyncio.IncompleteReadError, TimeoutError, msgspec.MsgspecError, ValueError:
         return None
 
 

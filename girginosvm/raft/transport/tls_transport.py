@@ -258,7 +258,7 @@ class TlsTransport:
                 sock.setblocking(False)
                 tls_connection.set_socket_options(sock)
                 tls_sock = self._server_context.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
-            except (OSError, ValueError):  # the peer has closed it already
+            except OSError, ValueError:  # the peer has closed it already
                 sock.close()
                 continue
             if len(self._unauthenticated) >= max(_MAX_UNAUTHENTICATED, len(self._members)):

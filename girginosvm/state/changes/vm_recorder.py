@@ -65,7 +65,8 @@ class VmRecorder:
 
     def _has_schema_changed(self) -> bool:
         # Unlike ``Connection.pragma``, ``execute`` keeps the statement prepared.
-        before, self._schema_version = self._schema_version, self._db.execute("PRAGMA schema_version").get
+        version: int = self._db.execute("PRAGMA schema_version").get
+        before, self._schema_version = self._schema_version, version
         if before != self._schema_version:
             self._layouts.clear()
             self._other_tables.clear()

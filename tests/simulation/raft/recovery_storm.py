@@ -196,7 +196,7 @@ class RecoveryStorm(Storm):
             )
             try:
                 asyncio.run(self._run_recovery_process(host, folder))
-            except (Problem, OSError):
+            except Problem, OSError:
                 pass
             else:
                 break

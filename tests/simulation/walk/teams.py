@@ -49,7 +49,7 @@ class TeamRun(Run):
         name, has_right = command.action.name, self._has_right(command)
         try:
             result = await self._execute(command, self._team(actor), **options)
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             result = await self._execute(command, actor, **options)
             self.refused.add(name)
             if has_right and command.action.permission in ("vm.power", "vm.delete", "access.change"):

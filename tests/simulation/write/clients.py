@@ -97,7 +97,7 @@ class SimulatedClient:
         """Send a request once. True if it needs no other attempt."""
         try:
             answer = await host.agent.execute(command, ADMIN, key=key, reason=reason)
-        except (AgentStopped, OutcomeUnknown):
+        except AgentStopped, OutcomeUnknown:
             self.results.unanswered.add(reason)
         except Problem as problem:
             if not isinstance(problem, Unavailable | NoQuorum) or problem.code in _FINAL_PROBLEM_CODES:
@@ -201,7 +201,7 @@ class Reporter:
         """Send a report. Returns the value of the answer, or None if it was not accepted."""
         try:
             answer = await self.host.agent.reporter.report(command)
-        except (AgentStopped, Problem):
+        except AgentStopped, Problem:
             return None
         assert isinstance(answer, Result)
         return answer.value
@@ -245,7 +245,7 @@ class Reporter:
         other = self.cluster.rng.choice([name for name in self.cluster.hosts if name != self.host.name])
         try:
             await self.host.agent.reporter.report(ReportNode(node=other, name="lie", facts=host_facts("lie")))
-        except (AgentStopped, Problem):
+        except AgentStopped, Problem:
             return
         else:
             raise InvariantViolation(f"a report of {self.host.name} for {other} was accepted")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 import sysconfig
 import tempfile
 import time
@@ -22,6 +23,7 @@ from tests.support.node_processes import REPO
 
 _LIBRARIES: Final = ("libvirt.py", "libvirt_qemu.py", "libvirtmod*.so", "msgspec", "apsw", "typing_extensions.py")
 _SCENARIO: Final = "apparmor_scenario"
+_PYTHON: Final = ("env", "PYTHONPATH=/opt/drivers:/opt/drivers/source.zip", "/opt/drivers/python/bin/python3")
 _TIMEOUT_S: Final = 900
 _POLL_S: Final = 5
 # A failed test keeps both files with the other logs of the host.
@@ -32,7 +34,6 @@ _BEGIN: Final = """
 _READ: Final = "cat /run/features.log; [ ! -e /run/scenario.ended ] || { cat /run/scenario.log >&2; exit 1; }"
 _INSTALL: Final = """
 cp -r /opt/drivers/apparmor/. /etc/apparmor.d
-printf '/opt/drivers\\n/opt/drivers/source.zip\\n' >/usr/lib/python3/dist-packages/drivers.pth
 systemctl start libvirtd
 """
 _SERVE_NFS: Final = """
@@ -44,11 +45,12 @@ systemctl start nfs-server
 
 
 def install_drivers(*hosts: NewDebianHost) -> None:
-    """Copy the rules and the compiled modules in. This process needs the Python of Debian 13."""
+    """Copy the rules, the compiled modules and the Python of this process in. It has to run in the target system."""
     with tempfile.TemporaryDirectory() as work, ThreadPoolExecutor() as threads:
         folder = Path(work, "drivers")
         shutil.copytree(REPO / "packaging/apparmor", folder / "apparmor")
         shutil.copy(Path(__file__).with_name(f"{_SCENARIO}.py"), folder)
+        _copy_python(folder / "python")
         for path in (path for name in _LIBRARIES for path in Path(sysconfig.get_path("platlib")).glob(name)):
             (shutil.copytree if path.is_dir() else shutil.copy)(path, folder / path.name)
         with zipfile.PyZipFile(folder / "source.zip", "w") as archive:
@@ -59,6 +61,16 @@ def install_drivers(*hosts: NewDebianHost) -> None:
             host.run("sh", "-ec", _INSTALL, timeout=_TIMEOUT_S)
 
         list(threads.map(install, hosts))
+
+
+def _copy_python(target: Path) -> None:
+    """Copy the interpreter, its standard library, and the libraries that Debian lacks."""
+    source, library = Path(sys.base_prefix), Path(sysconfig.get_path("stdlib"))
+    unused = shutil.ignore_patterns("site-packages", "ensurepip", "idlelib", "pydoc_data", "tkinter", "config-*")
+    shutil.copytree(library, target / "lib" / library.name, ignore=unused)
+    (target / "bin").mkdir()
+    for name in ("bin/python3", "lib/libexpat.so.1", "lib/libmpdec.so.4"):
+        shutil.copy(source / name, target / name)
 
 
 def serve_nfs(host: NewDebianHost) -> None:
@@ -75,7 +87,7 @@ class Scenario:
     def begin(self, other: NewDebianHost, *, is_first: bool, moving_vm: str, ceph: SharedPoolSpec | None) -> None:
         addresses = {"own": self.host.address, "other": other.address}
         peers = msgspec.json.encode({**addresses, "is_first": is_first, "moving_vm": moving_vm, "ceph": ceph})
-        self.host.run("sh", "-c", _BEGIN, "sh", "python3", "-m", _SCENARIO, peers.decode(), *self.features)
+        self.host.run("sh", "-c", _BEGIN, "sh", *_PYTHON, "-m", _SCENARIO, peers.decode(), *self.features)
 
     def result(self, feature: str) -> dict[str, Any]:
         """Wait for the line of a feature."""

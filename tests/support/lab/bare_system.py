@@ -1,4 +1,4 @@
-"""Runs programs in a bare Debian 12 without Python: the essential packages and the libraries that the RPM requires.
+"""Runs programs in a bare Debian 13 without Python: the essential packages and the libraries that the RPM requires.
 
 The system is an archive that is cached until this file changes. It is unpacked for each use, and runs in namespaces of
 its own, with a loopback interface as its only network.
@@ -10,9 +10,9 @@ import subprocess
 from pathlib import Path
 
 from tests.support.lab import guest_image
-from tests.support.lab.debian_packages import DEBIAN_12, MIRROR
+from tests.support.lab.debian_packages import DEBIAN_13, MIRROR
 
-LIBRARIES = "libvirt0,libssl3,libexpat1,libffi8,libsqlite3-0"
+LIBRARIES = "libvirt0,libssl3t64,libffi8,libsqlite3-0"
 UNNEEDED_PATHS = ("usr/share/doc", "usr/share/locale", "usr/share/man", "var/cache/apt", "var/lib/apt/lists")
 START = """
 mount --bind "$1" "$2/opt"
@@ -38,7 +38,7 @@ def run(root: Path, mounted: Path, script: str) -> subprocess.CompletedProcess[s
 
 def _build_archive(work: Path) -> Path:
     unshare = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--propagation", "private")
-    debootstrap = ("debootstrap", "--variant=minbase", f"--include={LIBRARIES}", DEBIAN_12, "root", MIRROR)
+    debootstrap = ("debootstrap", "--variant=minbase", f"--include={LIBRARIES}", DEBIAN_13, "root", MIRROR)
     guest_image.run(*unshare, "env", "DPKG_FORCE=unsafe-io", *debootstrap, cwd=work)
     excluded = [f"--exclude=root/{path}/*" for path in UNNEEDED_PATHS]
     guest_image.run("tar", "-cf", "bare.tar", *excluded, "root", cwd=work)

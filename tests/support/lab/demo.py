@@ -81,7 +81,7 @@ def find_running_demo() -> tuple[LabCluster, DemoInfo] | None:
     """The running demo, None if there is none or it is incomplete."""
     try:
         info = msgspec.json.decode((STATE / COMPLETE_FILE).read_bytes(), type=DemoInfo)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return None
     cluster = LabCluster(info.hosts, STATE, keep=True)
     return (cluster, info) if cluster.attach() else None

@@ -145,7 +145,7 @@ def panel_status(port: int) -> str:
     try:
         with urllib.request.urlopen(f"https://127.0.0.1:{port}/", timeout=5, context=context) as response:
             return f":{port} {response.status}"
-    except (OSError, urllib.error.URLError):
+    except OSError, urllib.error.URLError:
         return f":{port} down"
 
 

@@ -15,7 +15,8 @@ PYTHON = os.environ.get("MACHINE_PYTHON", sys.executable)  # has the packages of
 
 def on_machine(*argv: str | Path) -> list[str]:
     """The command line that runs ``argv`` with the programs of the machine. Paths in it have to be absolute."""
-    enter = ["chroot", "/machine", "env", "-u", "MACHINE_PYTHON", "PATH=/usr/sbin:/usr/bin"] if IN_TARGET_SYSTEM else []
+    path = f"PATH=/usr/sbin:/usr/bin:{os.environ.get('MACHINE_PATH', '')}"  # the compiler needs micromamba
+    enter = ["chroot", "/machine", "env", "-u", "MACHINE_PYTHON", path] if IN_TARGET_SYSTEM else []
     return [*enter, *map(str, argv)]
 
 

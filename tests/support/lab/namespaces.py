@@ -18,13 +18,12 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from tests.support.polling import poll_interval_s
 
 INIT = Path(__file__).with_name("lab_init.py")
 
-T = TypeVar("T")
 _CLONE_NEWNET = 0x40000000
 
 
@@ -39,7 +38,7 @@ def enter_namespace(path: str) -> None:
         os.close(descriptor)
 
 
-def call_in_namespace(path: str, function: Callable[[], T]) -> T:
+def call_in_namespace[T](path: str, function: Callable[[], T]) -> T:
     """Call a function in a network namespace. A socket that it creates stays there."""
     with ThreadPoolExecutor(1, initializer=enter_namespace, initargs=(path,)) as thread:
         return thread.submit(function).result()
@@ -49,7 +48,7 @@ class LabError(Exception):
     """A step of the lab failed. The text says what was observed."""
 
 
-def wait_until(probe: Callable[[], T | None], seconds: float, what: str) -> T:
+def wait_until[T](probe: Callable[[], T | None], seconds: float, what: str) -> T:
     """Call ``probe`` until its result is true, and return it. LabError with ``what`` after ``seconds``."""
     began = time.monotonic()
     while True:
@@ -65,7 +64,7 @@ def start_ticks(pid: int) -> str:
     """The start time of a process, which distinguishes it from a later one with the same pid. Empty if it has ended."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii", errors="replace").rsplit(")", 1)[1].split()
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return ""
     return "" if fields[0] in "ZX" else fields[19]
 
@@ -139,7 +138,7 @@ class Namespaces:
         """Take control of namespaces that an earlier process has kept. False if they no longer run."""
         try:
             pid, ticks = (self.state / "init.pid").read_text().split()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         if start_ticks(int(pid)) != ticks:
             return False

@@ -40,7 +40,7 @@ def _built() -> Path:
         if not folder.exists():
             shutil.rmtree(_KEPT, ignore_errors=True)
             work = _KEPT / "work"
-            installable.run(*machine.on_machine(REPO / "build/compile.sh"), PY=machine.PYTHON, OUT=str(work))
+            installable.run(*machine.on_machine(REPO / "build/compile.sh"), OUT=str(work))
             installable.package_tree(work / "girginosvm.dist", work, 1, kind="deb")
             shutil.rmtree(work / "girginosvm.dist")
             work.rename(folder)

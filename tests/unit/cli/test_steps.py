@@ -7,7 +7,6 @@ from pathlib import Path
 
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.running.steps import STEPS, find_step
-from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[3]
 ARGUMENTS = {"prepare": 3, "run": 3, "follow_up": 4, "complete": 4, "show": 4, "add_notes": 4}
@@ -30,7 +29,7 @@ def test_modules_of_the_command_line_import_each_other_in_no_cycle() -> None:
     del files["girginosvm.cli.command_table"]  # it imports a type only
     imports: dict[str, set[str]] = {name: set() for name in files}
     for name, file in files.items():
-        for node in ast.walk(syntax_trees.parse(file.read_text(encoding="utf-8"))):
+        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
             if isinstance(node, ast.ImportFrom):
                 imports[name] |= {str(node.module), *(f"{node.module}.{each.name}" for each in node.names)} & set(files)
     assert "girginosvm.cli.remote" in imports["girginosvm.cli.batch"]

@@ -13,6 +13,7 @@ from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, VolumeSpec
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system import path_checks
 from girginosvm.daemon.converter.local_copy import LocalCopy
 from girginosvm.hypervisor.backup import file_copy, writer
 from girginosvm.hypervisor.backup.disk_server import DiskServer
@@ -201,7 +202,7 @@ async def test_caller_starts_its_commands(caller, started):
     ("path", "is_device", "driver"), [("/srv/link", True, "host_device"), ("/dev/shm/a", False, "file")]
 )
 def test_host_decides_the_driver_where_the_path_misleads(path, is_device, driver, monkeypatch):
-    monkeypatch.setattr(Path, "is_block_device", lambda self: is_device)
+    monkeypatch.setattr(path_checks, "is_block_device", lambda _: is_device)
     assert qemu_img.node_options(path) == {"driver": driver, "filename": path}
 
 

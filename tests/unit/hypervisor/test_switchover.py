@@ -9,6 +9,7 @@ import libvirt
 import pytest
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import linux_calls
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
 from girginosvm.hypervisor.libvirt.states import Switchovers
@@ -81,7 +82,7 @@ def test_confirmed_migration_ends_with_qemu_and_not_before(source):
 
 def test_confirmed_migration_does_not_wait_until_the_memory_of_qemu_is_free(source, monkeypatch):
     """The kernel reports the end of a process only after that, and here never."""
-    monkeypatch.setattr(os, "pidfd_open", lambda pid: os.eventfd(0))
+    monkeypatch.setattr(linux_calls, "pidfd_open", lambda pid: os.eventfd(0))
     test_confirmed_migration_ends_with_qemu_and_not_before(source)
     assert source.has_read_status.is_set()
 

@@ -119,7 +119,7 @@ DAMAGED = st.builds(
 def test_decode_returns_a_frame_or_raises_a_known_error(data: bytes) -> None:
     try:
         frame = messages.decode(data)
-    except (MalformedMessage, UnknownMessage):
+    except MalformedMessage, UnknownMessage:
         return
     assert messages.decode(messages.encode(frame.term, frame.body)) == frame
 

@@ -59,7 +59,7 @@ class Caller:
                 self.applied.append(command)
             except OutcomeUnknown:
                 self.unknown.append(command)
-            except (Unavailable, NoQuorum):
+            except Unavailable, NoQuorum:
                 self.refused.append(command)
                 await asyncio.sleep(0.01)
 

@@ -186,7 +186,7 @@ def test_full_disk_halts_and_the_entry_can_be_applied_later(harness: StateMachin
 
 
 class _FailingFile(apsw.VFSFile):
-    def __init__(self, disk: "FailingDisk", name: object, flags: list[int]) -> None:
+    def __init__(self, disk: FailingDisk, name: object, flags: list[int]) -> None:
         self._disk = disk
         super().__init__("unix", name, flags)
 

@@ -25,7 +25,13 @@ NEEDED = (*OF_DEMO, *ONLY_OF_TESTS)
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     """A checkout that is set up, and ``bin``, the only place where commands are found."""
-    scripts = ("build/setup.sh", "build/web/copy_libraries.sh", "requirements/run.txt", "requirements/dev.txt")
+    scripts = (
+        ".python-version",
+        "build/setup.sh",
+        "build/web/copy_libraries.sh",
+        "requirements/run.txt",
+        "requirements/dev.txt",
+    )
     locks = ("build/web/package-lock.json", "tests/panel/package-lock.json")
     for name in (*scripts, *locks):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -91,4 +97,4 @@ def test_readme_names_each_package_that_the_demo_installs() -> None:
     packages = re.search(r'^packages="([^"]+)"', (CHECKOUT / "build/setup.sh").read_text(), re.MULTILINE)[1].split()
     named = re.findall(r"`([\w.-]+)`", (CHECKOUT / "README.md").read_text())
     assert "qemu-utils" in packages
-    assert [package for package in (*packages, "nodejs", "npm") if package not in named] == []
+    assert [package for package in packages if package not in named] == []

@@ -42,8 +42,9 @@ export function languageAndTheme() {
       { type: "button", class: `btn ${style} compact wide`, "aria-label": label, title: label, onclick },
       content,
     );
+  const code = language() === "en" ? "TR" : "EN"; // voice control finds a button by the text that it shows
   return [
-    button(t("language.other"), switchLanguage, "quiet", language() === "en" ? "TR" : "EN"),
+    button(`${code}: ${t("language.other")}`, switchLanguage, "quiet", code),
     button(t("theme"), switchTheme, "square quiet", icon("theme")),
   ];
 }

@@ -18,8 +18,8 @@ import { openPalette } from "./command_palette.js";
 export function topBar(showHelp) {
   const name = currentUser()?.name ?? "";
   const label = t("person", { name });
-  const initials = name.slice(0, 2).toUpperCase();
-  const account = h("button", { type: "button", class: "account", "aria-label": label, title: name }, initials);
+  const initials = name.slice(0, 2).toUpperCase(); // a picture for the name, and no text of the button
+  const account = h("button", { type: "button", class: "account", "aria-label": label, title: name, "data-initials": initials });
   const search = h(
     "button",
     { type: "button", class: "search-button", title: t("palette.hint"), onclick: () => openPalette(places()) },

@@ -28,7 +28,7 @@ def read(files: GuestFiles) -> Iterator[Profile]:
                     if key != "renderer":
                         devices[section, key] = _merged(devices.get((section, key), {}), _mapping(settings))
                         paths[section, key] = path
-        except (yaml.YAMLError, ValueError):
+        except yaml.YAMLError, ValueError:
             files.not_understood(path)
     for (section, key), settings in devices.items():
         try:

@@ -165,7 +165,7 @@ class PasswordSignIn:
         """Log a failed sign-in if the second factor is refused. An outage is no refusal."""
         try:
             yield
-        except (Conflict, Forbidden, Invalid, Unauthenticated):
+        except Conflict, Forbidden, Invalid, Unauthenticated:
             self._context.log.warning("sign-in.failed", account=account.email, address=address)
             raise
 

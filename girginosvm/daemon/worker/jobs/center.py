@@ -22,6 +22,7 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.log_entries import SnapshotRejected
 from girginosvm.core.settings import Settings, settings_path
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.disk_space import require_space
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.messages import Message
@@ -58,7 +59,9 @@ def _write_and_read_back(job: archives.WriteArchive, file: Path) -> archives.Wri
     # After the copy, so that there is a key for each of its secrets.
     keys = [settings.path("pki", name).read_bytes() for name in ("cluster.key", "ca.crt", "ca.key")]
     settings_file = settings_path(job.root)
-    files = NodeFiles(keys[0], keys[1], keys[2], settings_file.read_bytes() if settings_file.exists() else b"")
+    files = NodeFiles(
+        keys[0], keys[1], keys[2], settings_file.read_bytes() if path_checks.exists(settings_file) else b""
+    )
     manifest = ArchiveManifest(
         cluster=job.cluster,
         node=job.node,
@@ -121,7 +124,7 @@ def download(job: archives.DownloadArchive, progress: ReportProgress) -> int:
         destination.download(_path(job.archive.cluster, name), file)
         file.chmod(0o600)
         check_checksum(file, name)
-        if (existing := file.with_name(name)).exists() and not _are_equal(file, existing):
+        if path_checks.exists(existing := file.with_name(name)) and not _are_equal(file, existing):
             raise Conflict(
                 "archive-failed",
                 phrase("{path} exists, and has other content", path=existing),

@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Iterator
 from concurrent import futures
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -27,7 +27,6 @@ from girginosvm.core.system.child_process import descendants
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.backup.nbd_server import NbdServer, Readable, UnreadableRange
 
-T = TypeVar("T")
 _SERVER: Final = "nbd/disks.sock"  # in the scratch directory, which only root can enter
 _THREADS: Final = 8
 _RETRY_S: Final = 30  # a person waits
@@ -81,7 +80,7 @@ def _serve_disks(job: ServeGuestFiles, guestfs: Guestfs, failure: futures.Future
         guestfs.launch(scratch / _SERVER, job.disks, scratch, uses_kvm=job.uses_kvm)
         return Browser(guestfs)
 
-    def result_of(call: futures.Future[T]) -> T:
+    def result_of[T](call: futures.Future[T]) -> T:
         futures.wait([call, failure], return_when=futures.FIRST_COMPLETED)
         return (failure if failure.done() else call).result()
 

@@ -23,6 +23,7 @@ from girginosvm.core.converter.guest_jobs import FinishGuest, GuestNetwork, Gues
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.disk_space import require_space
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
@@ -142,5 +143,5 @@ def finish_guest(job: FinishGuest, progress: ReportProgress) -> GuestNetwork:
 
 async def _commit_all(scratch: Path, targets: Sequence[TargetDisk]) -> None:
     for number, target in enumerate(targets):
-        if (overlay := _kept_overlay(scratch, number)).exists():
+        if path_checks.exists(overlay := _kept_overlay(scratch, number)):
             await commit(overlay, target)

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor, wait
-from typing import Any, TypeVar
+from typing import Any
 
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.converter.remote_jobs import (
@@ -20,8 +20,6 @@ from girginosvm.core.converter.remote_jobs import (
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult
 from girginosvm.daemon.converter import inventory, passes
-
-T = TypeVar("T")
 
 
 def describe_remote(job: DescribeRemote, progress: ReportProgress) -> DescribedVm:
@@ -44,7 +42,7 @@ def copy_remote(job: CopyRemote, progress: ReportProgress) -> CopyResult:
     return _run(passes.copy(job, progress))
 
 
-def _run(work: Coroutine[Any, Any, T]) -> T:
+def _run[T](work: Coroutine[Any, Any, T]) -> T:
     """Run the event loop in a thread. In the main thread, it would swallow the exception that cancels the job."""
     with contextlib.closing(asyncio.new_event_loop()) as loop, ThreadPoolExecutor(1) as thread:
         task = loop.create_task(work)

@@ -5,9 +5,11 @@ The methods block, so they run in a thread. Each one sends a few requests at mos
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final, TypeVar
+from functools import cached_property
+from typing import Any, Final
 
 import msgspec
 import requests
@@ -19,12 +21,12 @@ from josepy.errors import Error as JoseError
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 from josepy.util import ComparableECKey
+from requests.adapters import HTTPAdapter
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.texts.phrases import phrase
 
-T = TypeVar("T")
 _TIMEOUT_S: Final = 20
 _POLL_S: Final = 2
 _MAX_BAD_NONCES: Final = 5
@@ -62,6 +64,18 @@ class _Network(client.ClientNetwork):
         return super().post(*args, **kwargs)
 
 
+class _Adapter(HTTPAdapter):
+    """Accepts a home-made CA as ``client_context`` does, also through a proxy. requests loads the CAs."""
+
+    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
+        return host, {**pool, "ssl_context": self._context}
+
+    @cached_property
+    def _context(self) -> ssl.SSLContext:
+        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
 class AcmeClient:
     """An account at one CA. Every method may raise HostError with one of these codes:
 
@@ -82,6 +96,7 @@ class AcmeClient:
         )
         session = self._network.session
         del session.adapters["http://"]  # RFC 8555, 6.1: https only, also after a redirect
+        session.mount("https://", _Adapter())
         session.hooks["response"].append(self._record_retry_after)
         self._order: messages.OrderResource | None = None
         self.certificate_key = ""
@@ -210,12 +225,12 @@ class AcmeClient:
             until = client.ClientV2.retry_after(response, 0)
             self._retry_after_s = max(0, round((until - datetime.now()).total_seconds()))
 
-    def _call(self, request: Callable[[], T]) -> T:
+    def _call[T](self, request: Callable[[], T]) -> T:
         """Run ``request``, and turn the errors of the libraries into problems."""
         self._retry_after_s = 0
         try:
             return request()
-        except (Problem, errors.TimeoutError):
+        except Problem, errors.TimeoutError:
             raise
         except messages.Error as error:
             raise self._refused(error.code or "", error.detail or str(error.typ)) from error

@@ -8,6 +8,7 @@ import re
 from typing import Final
 from urllib.parse import urlsplit
 
+from girginosvm.core.parsing.stable_text import ip_text
 from girginosvm.features.cluster.membership.records import find_member_by_name
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -43,7 +44,7 @@ def host_of(url: str) -> str:
     if port == 0 or not host:
         return ""
     try:
-        return str(ipaddress.ip_address(host))
+        return ip_text(ipaddress.ip_address(host))
     except ValueError:
         labels = host.removesuffix(".").split(".")
         is_valid = len(host) <= 253 and all(_LABEL.fullmatch(label) for label in labels) and not labels[-1].isdigit()

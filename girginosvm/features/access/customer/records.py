@@ -85,8 +85,8 @@ def resolve_customer(db: Database, text: str) -> str | None:
         sql = "SELECT id FROM customer WHERE external_id = ? AND external_id <> ''"
         found: str | None = db.value(sql, (text.removeprefix("external:"),))
         return found
-    found = db.value("SELECT id FROM customer WHERE id = ?", (text,))
-    return found or db.value("SELECT id FROM customer WHERE name = ?", (text.lower(),))
+    by_id: str | None = db.value("SELECT id FROM customer WHERE id = ?", (text,))
+    return by_id or db.value("SELECT id FROM customer WHERE name = ?", (text.lower(),))
 
 
 def resolve_project(db: Database, text: str) -> str | None:

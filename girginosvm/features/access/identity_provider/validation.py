@@ -38,7 +38,7 @@ def with_changes(old: ProviderSettings, old_secret: str, given: Mapping[str, Any
         if value and name not in fields:
             raise invalid(name, phrase("this option does not apply to a provider of the kind {kind}", kind=kind))
     changes = {name: _parse(kind, name, value) for name, value in given.items() if name in fields}
-    values = msgspec.structs.asdict(old) | {"map": old.roles, secret_name: old_secret} | changes
+    values: dict[str, Any] = {**msgspec.structs.asdict(old), "map": old.roles, secret_name: old_secret, **changes}
     for name in _NEEDED[kind]:
         if not values[name]:
             raise invalid(name, phrase("this setting is required for a provider of the kind {kind}", kind=kind))

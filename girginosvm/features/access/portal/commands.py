@@ -12,6 +12,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.parsing.brand import logo_media_type
+from girginosvm.core.parsing.stable_text import ip_text
 from girginosvm.core.texts.messages import MESSAGES, Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.center.service import host_of
@@ -226,7 +227,7 @@ def _parse_proxies(entries: tuple[str, ...]) -> str:
         if not network.prefixlen:
             detail = phrase("with {entry}, every client could claim any address; name only your proxies", entry=entry)
             raise _invalid("trusted_proxies", detail)
-        networks.append(str(network))
+        networks.append(ip_text(network))
     return " ".join(dict.fromkeys(networks))
 
 

@@ -173,6 +173,8 @@ class SetDefaultQuota(_QuotaChange, frozen=True, kw_only=True):
             tx.execute("DELETE FROM default_quota WHERE resource = ?", (resource,))
             if limit is not None:
                 tx.insert("default_quota", resource=resource, maximum=limit)
-        text = event_text("quota.changed.default", limits=", ".join(map(_describe, limits, limits.values())))
+        text = event_text(
+            "quota.changed.default", limits=", ".join(map(_describe, limits, limits.values(), strict=True))
+        )
         tx.event("quota.changed", "portal", "", text)
         return DefaultQuotaChanged(default_quota(tx).items, default_warnings(tx))

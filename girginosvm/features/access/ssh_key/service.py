@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.pasted_keys import tidy_pasted_keys
 from girginosvm.core.parsing.ssh_keys import fingerprint, parse_authorized_keys, split_key
+from girginosvm.core.parsing.stable_text import is_printable
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.ssh_key.commands import SaveSshKey
@@ -45,7 +46,7 @@ def _invalid(pointer: str, detail: Message | str) -> Invalid:
 def checked_name(text: str) -> str:
     """Return the name of a key with single spaces. Raises Invalid."""
     name = " ".join(text.split())
-    if not name or not name.isprintable():
+    if not name or not is_printable(name):
         raise _invalid("/name", phrase("expected one line of at most {maximum} characters", maximum=MAX_NAME_LENGTH))
     return name
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -23,7 +23,6 @@ from girginosvm.features.cluster.operation.records import Operation, find_operat
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.vm.service import get_vm
 
-T = TypeVar("T")
 STEP_TIMEOUT_S: Final = 300
 _GUEST_TIMEOUT_S: Final = 240  # UEFI is slow without KVM
 # An operation that repeats a failed attempt for so long is taken for failed. It would go on without an end.
@@ -112,7 +111,7 @@ class StepRunner:
         while True:
             try:
                 await self._context.propose(report)
-            except (NoQuorum, OutcomeUnknown, Unavailable):
+            except NoQuorum, OutcomeUnknown, Unavailable:
                 await asyncio.sleep(_REPEAT_S)
             except Problem as problem:
                 if problem.code == "overtaken":
@@ -164,7 +163,7 @@ class StepRunner:
         step = decode_message(operation.step, "step")
         return step or operation.step, step is not None and step.code in _RETRYING_STEPS
 
-    async def until_answered(self, ask: Callable[[], Awaitable[T]]) -> T:
+    async def until_answered[T](self, ask: Callable[[], Awaitable[T]]) -> T:
         """Repeat a question to a guest that may still be booting or arriving."""
         clock = asyncio.get_running_loop().time
         end_s = clock() + _GUEST_TIMEOUT_S

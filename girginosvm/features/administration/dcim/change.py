@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -15,8 +15,6 @@ from girginosvm.features.administration.dcim.layout import Layout
 from girginosvm.features.administration.dcim.records import Stored, clean_text, key_of
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
-
-S = TypeVar("S", bound=Stored)
 
 
 class Done(NamedTuple):
@@ -64,7 +62,7 @@ class LayoutChange(Command, frozen=True, kw_only=True):
         return {name: clean_text(value) if isinstance(value, str) else value for name, value in values.items()}
 
 
-def with_values(row: S, values: dict[str, Any]) -> S:
+def with_values[S: Stored](row: S, values: dict[str, Any]) -> S:
     """Return a row with other values. Its key follows its name."""
     key = {"key": key_of(values["name"])} if "name" in values else {}
     return msgspec.structs.replace(row, **values, **key)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -12,10 +12,8 @@ from girginosvm.features.administration.dcim.records import Stored
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-S = TypeVar("S", bound=Stored)
 
-
-class DraftTable(Generic[S]):
+class DraftTable[S: Stored]:
     """Reads rows when they are asked for, and keeps changes in memory. ``columns`` are those that ``where`` accepts."""
 
     def __init__(self, db: Database, table: str, kind: type[S], *columns: str) -> None:

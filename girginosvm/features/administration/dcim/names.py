@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.texts.phrases import phrase
@@ -11,8 +10,6 @@ from girginosvm.features.administration.dcim.draft_table import DraftTable
 from girginosvm.features.administration.dcim.layout import Layout
 from girginosvm.features.administration.dcim.records import StoredDevice, StoredRack, StoredSite, clean_text, key_of
 from girginosvm.state.records import Database
-
-InSite = TypeVar("InSite", StoredRack, StoredDevice)
 
 
 def member_names(db: Database) -> dict[str, str]:
@@ -25,7 +22,9 @@ def site_named(layout: Layout, text: str) -> StoredSite | None:
     return next(iter(layout.sites.where("key", key_of(text))), None) or layout.sites.find(text)
 
 
-def in_site(layout: Layout, table: DraftTable[InSite], name: str, site: str) -> InSite | None:
+def in_site[InSite: (StoredRack, StoredDevice)](
+    layout: Layout, table: DraftTable[InSite], name: str, site: str
+) -> InSite | None:
     """Return the rack or device with this name in the site of that name, or None. Without a site, all are searched.
 
     Raises Conflict ``dcim-name-ambiguous`` if several sites have one.
@@ -38,7 +37,7 @@ def in_site(layout: Layout, table: DraftTable[InSite], name: str, site: str) -> 
     return rows[0] if rows else None
 
 
-def named(layout: Layout, table: DraftTable[InSite], text: str) -> InSite | None:
+def named[InSite: (StoredRack, StoredDevice)](layout: Layout, table: DraftTable[InSite], text: str) -> InSite | None:
     """Return the rack or device that a text names, or None. Names may contain slashes themselves."""
     readings = (("", text), *_splits(text, "/"))
     return table.find(text) or next(filter(None, (in_site(layout, table, name, site) for site, name in readings)), None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from itertools import groupby
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -18,8 +18,6 @@ from girginosvm.features.cluster.node.service import UNRESPONSIVE_SQL, stale_nod
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import IN_ORDER
-
-T = TypeVar("T", Site, Rack, Device, Cable)
 
 SITES_SQL: Final = """SELECT site.*, (SELECT count(*) FROM rack WHERE rack.site = site.id) AS racks,
   (SELECT count(*) FROM rack JOIN device d ON d.rack = rack.id WHERE rack.site = site.id) AS devices,
@@ -63,13 +61,15 @@ def _narrow(sql: str, conditions: dict[str, str]) -> tuple[str, tuple[str, ...]]
     return f"SELECT * FROM ({sql}) WHERE {' AND '.join(given) or 'true'}", tuple(given.values())
 
 
-def _page(kind: type[T], reader: Reader, request: ListQuery, sql: str, *params: str) -> tuple[list[T], str, int]:
+def _page[T: (Site, Rack, Device, Cable)](
+    kind: type[T], reader: Reader, request: ListQuery, sql: str, *params: str
+) -> tuple[list[T], str, int]:
     columns = {name: name for name in kind.__struct_fields__}
     rows, cursor = fetch_page(reader, sql, columns, request, numbered_fields=frozenset({"name"}), sql_params=params)
     return msgspec.convert(rows, list[kind]), cursor, reader.applied_index  # type: ignore[valid-type]
 
 
-def _load(kind: type[T], reader: Reader, sql: str, rest: str, *params: str) -> list[T]:
+def _load[T: (Site, Rack, Device, Cable)](kind: type[T], reader: Reader, sql: str, rest: str, *params: str) -> list[T]:
     return [msgspec.convert(row, kind) for row in reader.all(f"SELECT * FROM ({sql}) WHERE {rest}", params)]
 
 

@@ -22,7 +22,7 @@ def parse_start_ms(text: str, now_ms: int) -> int:
         if time_of_day := re.fullmatch(r"\s*([0-9]{1,2})(:.*)", text):
             return now_ms + (parse_time_ms(f"2000-01-01T{time_of_day[1]:0>2}{time_of_day[2]}") - now_ms) % _DAY_MS
         at_ms = parse_time_ms(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise _invalid(phrase("{text} is not a time such as 02:00 or 2027-05-18T02:00+03:00", text=text)) from None
     if not now_ms <= at_ms <= now_ms + _MAX_DAYS * _DAY_MS:
         now = readable_time(now_ms)

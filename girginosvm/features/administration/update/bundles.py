@@ -15,6 +15,7 @@ from girginosvm.core.host.release_types import VerifiedBundle
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -70,7 +71,7 @@ async def keep(context: NodeContext, file: Path, *, sha256: str = "") -> Verifie
 async def find(context: NodeContext, sha256: str) -> VerifiedBundle | None:
     """Return a bundle that this node has, verified again. One that was damaged meanwhile is deleted."""
     path = path_of(context.settings, sha256)
-    if not path.exists():
+    if not path_checks.exists(path):
         return None
     try:
         return await keep(context, path, sha256=sha256)
@@ -92,7 +93,7 @@ def scratch_file(settings: Settings) -> Iterator[Path]:
 
 
 async def receive(
-    context: NodeContext, chunks: AsyncGenerator[bytes, None], *, sha256: str, max_bytes: int
+    context: NodeContext, chunks: AsyncGenerator[bytes], *, sha256: str, max_bytes: int
 ) -> VerifiedBundle:
     """Store and verify a bundle that arrives from a mirror or another node."""
     with scratch_file(context.settings) as path:
@@ -105,7 +106,7 @@ async def receive(
         return await keep(context, path, sha256=sha256)
 
 
-async def from_node(context: NodeContext, node: str, sha256: str) -> AsyncGenerator[bytes, None]:
+async def from_node(context: NodeContext, node: str, sha256: str) -> AsyncGenerator[bytes]:
     """Yield the bundle that another node has."""
     request = ForwardedRequest(actor=node_actor(context), path=SendBundle.action.path.format(bundle=sha256))
     async with context.peers.forward(node, request) as chunks:
@@ -120,7 +121,7 @@ async def from_node(context: NodeContext, node: str, sha256: str) -> AsyncGenera
             yield chunk
 
 
-async def read_chunks(path: Path) -> AsyncGenerator[bytes, None]:
+async def read_chunks(path: Path) -> AsyncGenerator[bytes]:
     """Yield a file."""
     with await asyncio.to_thread(path.open, "rb") as file:
         while chunk := await asyncio.to_thread(file.read, _CHUNK_BYTES):
@@ -129,14 +130,14 @@ async def read_chunks(path: Path) -> AsyncGenerator[bytes, None]:
 
 def remove_others(settings: Settings, needed: Collection[str]) -> None:
     """Delete all bundles but those with these checksums."""
-    for path in settings.path("updates").glob("*.sh"):
+    for path in path_checks.glob(settings.path("updates"), "*.sh"):
         if path.stem not in needed:
             path.unlink(missing_ok=True)
 
 
 def remove_old_files(settings: Settings, needed: str, *, now_ms: int) -> None:
     """Delete uploads that were not used within a day, and what a crash has left of downloads."""
-    for path in settings.path("updates").glob("*"):
+    for path in path_checks.glob(settings.path("updates"), "*"):
         with contextlib.suppress(FileNotFoundError):
             if path.stem != needed and now_ms // 1000 - path.stat().st_mtime > KEEP_UPLOAD_S:
                 path.unlink()

@@ -71,7 +71,7 @@ async def fetch_bundle(context: NodeContext, update: Update) -> None:
         await asyncio.sleep(_RETRY_S if sources else _POLL_S)
 
 
-def _read(context: NodeContext, update: Update, source: str) -> AsyncGenerator[bytes, None]:
+def _read(context: NodeContext, update: Update, source: str) -> AsyncGenerator[bytes]:
     return mirror.download(update.url) if source == MIRROR else bundles.from_node(context, source, update.sha256)
 
 

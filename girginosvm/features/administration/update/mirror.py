@@ -48,7 +48,7 @@ def file_url(mirror: str, name: str) -> str:
     return f"{mirror}/{quote(name)}"
 
 
-async def download(url: str) -> AsyncGenerator[bytes, None]:
+async def download(url: str) -> AsyncGenerator[bytes]:
     """Yield a file of the mirror. An administrator has named it, so it may also be on this host."""
     try:
         with await asyncio.to_thread(mirror_client.http_response, url, {}, trusted=(url,)) as response:

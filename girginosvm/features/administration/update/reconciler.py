@@ -13,6 +13,7 @@ from typing import Final, Literal
 from girginosvm import __version__
 from girginosvm.core.errors import Conflict, HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.host.release_types import ReleaseAction, ReleaseRequest, ReleaseResult, is_newer, package_version
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.update import bundles, plan
@@ -255,7 +256,7 @@ class _Part:
             result=result,
             step=step,
             release=await self._installed(),
-            has_bundle=bundles.path_of(context.settings, self._update.sha256).exists(),
+            has_bundle=path_checks.exists(bundles.path_of(context.settings, self._update.sha256)),
             code=problem.code if problem else "",
             why=(problem.reported_message or phrase("{text}", text=problem.detail[:1000])) if problem else None,
         )

@@ -9,6 +9,7 @@ from typing import Final
 
 from girginosvm.core.backup import archives
 from girginosvm.core.errors import Problem
+from girginosvm.core.system import path_checks
 from girginosvm.features.backup.center_backup import local_files
 from girginosvm.features.backup.center_backup.reports import ArchiveFacts
 from girginosvm.features.backup.center_backup.writing import write_archive
@@ -80,7 +81,8 @@ class DailyBackupReconciler:
     async def _back_up(self) -> None:
         context, settings = self._context, self._context.settings
         name = archives.archive_name(context.clock.wall_ms())
-        if (archives.local_directory(settings.root) / name).exists():  # such as that of the host's former cluster
+        if path_checks.exists(archives.local_directory(settings.root) / name):
+            # The archive may be that of the host's former cluster.
             name = archives.archive_name(context.clock.wall_ms(), str(uuid.uuid4()))
         await write_archive(context, name, daily=True)
         if not await context.read(is_paused):

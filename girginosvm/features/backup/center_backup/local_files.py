@@ -16,6 +16,7 @@ import msgspec
 from girginosvm.core.backup import archives
 from girginosvm.core.errors import Problem, disk_error
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.center_backup.reports import ArchiveFacts
@@ -32,11 +33,11 @@ def describe(name: str, manifest: archives.ArchiveManifest, size_bytes: int) -> 
 def list_archives(root: str) -> list[ArchiveFacts]:
     """Return the archives of a node, the newest first. A file without a readable manifest is left out."""
     found = []
-    for path in archives.local_directory(root).glob("center-*.tar.zst"):
+    for path in path_checks.glob(archives.local_directory(root), "center-*.tar.zst"):
         from girginosvm.backup.archive.archive import read_label  # a node without archives does not load its libraries
 
         with contextlib.suppress(OSError, Problem, msgspec.ValidationError):
-            if archives.is_archive_name(path.name) and path.is_file():
+            if archives.is_archive_name(path.name) and path_checks.is_file(path):
                 found.append(describe(path.name, read_label(path), path.stat().st_size))
     return sorted(found, key=lambda archive: (archive.taken_at_ms, archive.name), reverse=True)
 
@@ -70,7 +71,7 @@ async def scratch_directory(settings: Settings) -> AsyncIterator[Path]:
 
 def remove_leftovers(settings: Settings) -> None:
     """Delete the files of the jobs of an agent that was killed."""
-    for directory in settings.path(_SCRATCH).glob("*"):
+    for directory in path_checks.glob(settings.path(_SCRATCH), "*"):
         if not directory.name.startswith(f"{os.getpid()}-"):
             _remove_scratch(settings.root, directory)
 

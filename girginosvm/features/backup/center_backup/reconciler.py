@@ -81,7 +81,7 @@ class CenterBackupReconciler:
                 archive = await self._write(row)
             else:
                 await self._delete(row)
-        except (NoQuorum, OutcomeUnknown):
+        except NoQuorum, OutcomeUnknown:
             raise
         except Problem as problem:
             detail = problem.detail[:MAX_PROBLEM_LENGTH]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.backup.destinations import RecoveryKey
 from girginosvm.core.backup.vm_jobs import FoundRepository, ReadRepositories
@@ -25,7 +25,6 @@ from girginosvm.features.backup.vm_deletion.reading import compare_records
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
-T = TypeVar("T")
 _REPOSITORIES_IN_A_JOB: Final = 25
 _REPORT_LEVEL: Final = 5
 
@@ -114,5 +113,5 @@ async def _report(context: NodeContext, copy: Copy, found: list[FoundCopy], miss
         await deliver(context, ReportCopyTarget(copy=copy.operation, node=copy.node, missing=ids))
 
 
-def _batches(items: list[T]) -> Iterator[tuple[T, ...]]:
+def _batches[T](items: list[T]) -> Iterator[tuple[T, ...]]:
     return (tuple(items[start : start + MAX_LOSSES]) for start in range(0, len(items), MAX_LOSSES))

@@ -55,7 +55,7 @@ class ContactRecorder:
             async with asyncio.timeout(_REPORT_TIMEOUT_S):
                 if report := await self._context.read(partial(self._news, spec, contact)):
                     await self._context.propose(report)
-        except (Problem, TimeoutError):
+        except Problem, TimeoutError:
             self.doubt(spec)
 
     def _news(self, spec: DestinationSpec, contact: Contact, reader: Reader) -> ReportContact | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -35,7 +35,6 @@ from girginosvm.features.cluster.node.service import node_names
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.user_commands import propose_as_user
 
-R = TypeVar("R")
 # `add` waits for this node and then for the others, and the command line waits 60 s for its answer.
 _JOB_TIMEOUT_S: Final = 22
 _CATCH_UP_S: Final = 4
@@ -170,7 +169,7 @@ async def _confirmed_host_key(context: NodeContext, spec: DestinationSpec) -> st
     raise SafetyCheckFailed("destination-host-key", detail, hint=hint, errors=(field_error("/host_key", detail),))
 
 
-async def _run(context: NodeContext, spec: DestinationSpec, job: Job[R]) -> R:
+async def _run[R](context: NodeContext, spec: DestinationSpec, job: Job[R]) -> R:
     try:
         async with asyncio.timeout(_JOB_TIMEOUT_S):
             return await context.workers.run(job)

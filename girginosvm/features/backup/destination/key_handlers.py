@@ -28,7 +28,7 @@ async def show_key(context: NodeContext, request: requests.ShowRecoveryKey, acto
     key = await (service.load_key(context, wanted) if wanted else service.ensure_key(context))
     try:
         await propose_as_user(RecordKeyDisplay(id=key.id))
-    except (NoQuorum, OutcomeUnknown, Unavailable):
+    except NoQuorum, OutcomeUnknown, Unavailable:
         if actor.kind != "local":
             raise
         context.log.warning("recovery-key.shown", key=key.id, actor=actor.name)

@@ -17,6 +17,7 @@ from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.pem import clean_pem, parse_ca_cert
+from girginosvm.core.parsing.stable_text import ip_text, is_printable
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.shared.timestamps import parse_time_ms
@@ -59,7 +60,7 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     changes = {name: _parse(name, value) for name, value in given.items() if name != "at"}
     if given.get("at"):
         changes |= {"at_ms": parse_time(given["at"]), "read_only": True}
-    values = msgspec.structs.asdict(spec) | spec.secrets
+    values: dict[str, Any] = msgspec.structs.asdict(spec) | spec.secrets
     if any(changes.get(name) for name in _SIGN_INS.get(spec.kind, ())):
         values |= dict.fromkeys(_SIGN_INS[spec.kind], "")
     values |= changes
@@ -72,14 +73,14 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     if values["bucket_in_host"]:
         _check_bucket_in_host(values["url"], values["bucket"])
     secrets = {name: text for name in SECRETS if (text := values.pop(name, ""))}
-    return DestinationSpec(**values | {"secrets": secrets})
+    return DestinationSpec(**{**values, "secrets": secrets})
 
 
 def parse_time(text: str) -> int:
     """Return the time of ``--at``, in milliseconds of a whole second. Raises Invalid ``destination-invalid``."""
     try:
         time_ms = parse_time_ms(text) // 1000 * 1000
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         time_ms = 0
     if not 0 < time_ms < _YEAR_3000_MS:
         raise _invalid("at", phrase("expected a time such as 2026-05-18T03:00:00Z"))
@@ -132,7 +133,7 @@ def _parse(name: str, value: Any) -> Any:
 def _password(text: str) -> str:
     """Blanks are part of a password, but a line end is not."""
     text = text.removeprefix("\ufeff").rstrip("\r\n")
-    if not text.isprintable():
+    if not is_printable(text):
         raise ValueError(phrase("it must be one line without control characters"))
     return text
 
@@ -152,7 +153,7 @@ def _host(text: str) -> str:
     if is_forbidden_host(host):
         raise ValueError(phrase("{host} is a link-local or metadata address, which nodes never connect to", host=host))
     try:
-        return str(ipaddress.ip_address(host))
+        return ip_text(ipaddress.ip_address(host))
     except ValueError:
         if not _HOST_NAME.fullmatch(host):
             raise ValueError(phrase("expected a host name or an IP address, without user, port and path")) from None
@@ -204,7 +205,7 @@ def _private_key(text: str) -> str:
     load = serialization.load_ssh_private_key if "OPENSSH" in pem else serialization.load_pem_private_key
     try:
         load(pem.encode(), None, unsafe_skip_rsa_key_validation=True)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise ValueError(
             phrase("expected a private key in the format of OpenSSH or PEM, without a passphrase")
         ) from None

@@ -52,7 +52,7 @@ async def download_file(context: NodeContext, request: requests.DownloadBackupFi
         try:
             record = RecordFileDownload(backup=request.backup, filesystem=request.filesystem, path=content.path)
             await propose_as_user(record)
-        except (NoQuorum, OutcomeUnknown, Unavailable):
+        except NoQuorum, OutcomeUnknown, Unavailable:
             if actor.kind != "local":
                 raise
             context.log.warning("backup.file-downloaded", backup=request.backup, path=content.path, actor=actor.name)

@@ -99,7 +99,7 @@ class _NextRun:
     def of_deleted_vms(self) -> Iterator[Deletion]:
         """Yield the backups of deleted VMs that expire when the window opens."""
         window = {"opened_ms": self._at_ms, "deleted_before_ms": self._policy.settings.deleted_before_ms(self._at_ms)}
-        opened = Policy(**msgspec.structs.asdict(self._policy) | window)
+        opened = Policy(**{**msgspec.structs.asdict(self._policy), **window})
         for backup, destination in find_expired(self._reader, opened, lambda _: True).items():
             yield Deletion(backup, destination, is_later=destination not in self._writable)
 

@@ -112,7 +112,7 @@ async def _without_change(read: Read, old: Policy, new: Policy, now_ms: int) -> 
     if new.settings.enabled and not old.settings.enabled:
         return []
     # While a policy is disabled, the stored time of its next window grows old.
-    same_time = old if old.settings.enabled else Policy(**msgspec.structs.asdict(old) | {"next_ms": new.next_ms})
+    same_time = old if old.settings.enabled else Policy(**{**msgspec.structs.asdict(old), "next_ms": new.next_ms})
     found = await _foresee(read, same_time, now_ms)
     # Backups that wait for a verification may stay for good, so the end of that waiting counts as a cause.
     return [each for each in found if not each.is_later] if old.settings.verify and not new.settings.verify else found

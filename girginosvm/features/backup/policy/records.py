@@ -138,7 +138,7 @@ class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_jso
             self.settings, retention=retention, verify=msgspec.UNSET, arrival_index=copy.arrival_index
         )
         encoded = msgspec.json.encode(settings).decode()
-        return Policy(**msgspec.structs.asdict(self) | {"destination": copy.destination, "settings_json": encoded})
+        return Policy(**{**msgspec.structs.asdict(self), "destination": copy.destination, "settings_json": encoded})
 
     def is_open(self, now_ms: int) -> bool:
         """Whether backups may be requested."""

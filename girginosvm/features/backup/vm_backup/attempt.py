@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Coroutine
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -34,8 +34,6 @@ from girginosvm.features.vm.vm.records import excluded_disks
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.versions import since
-
-T = TypeVar("T")
 
 _NO_AGENT: Final = "the VM is paused, or its guest agent is not connected"
 _MAX_REASON: Final = 1000
@@ -116,7 +114,7 @@ async def back_up(context: NodeContext, run: BackupRun) -> ReportVmBackup:
     )
 
 
-async def _beside_watch(context: NodeContext, run: BackupRun, pool: Pool, work: Coroutine[Any, Any, T]) -> T:
+async def _beside_watch[T](context: NodeContext, run: BackupRun, pool: Pool, work: Coroutine[Any, Any, T]) -> T:
     """Return the result of the worker, unless the watch of the scratch space fails first.
 
     The export then ends before the worker does, which may take seconds.

@@ -37,7 +37,7 @@ async def report_damage(context: NodeContext, place: StoredBackup) -> None:
         async with asyncio.timeout(_READER_WAIT_S):
             if await context.read(is_news):
                 await deliver(context, report)
-    except (Problem, TimeoutError):
+    except Problem, TimeoutError:
         context.log.warning("backup.damage-unreported", backup=place.id)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.backup.vm_jobs import FindSnapshot
@@ -17,7 +17,6 @@ from girginosvm.features.backup.vm_backup.service import needed_node, readable_p
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
-T = TypeVar("T")
 DAMAGED: Final = "backup-damaged"
 # The errors that another place need not have. Only the first one says something about the data.
 _FAULTS_OF_A_PLACE: Final = (DAMAGED, "destination-", "repository-", "recovery-key-missing")
@@ -29,7 +28,7 @@ async def repository_of(context: NodeContext, backup: StoredBackup) -> Repositor
     return RepositorySpec(destination, backup.repository, key.text)
 
 
-async def read_backup(
+async def read_backup[T](
     context: NodeContext, backup: StoredBackup, read: Callable[[StoredBackup, RepositorySpec], Awaitable[T]]
 ) -> T:
     """Call ``read`` with each place of a backup and its repository, until it succeeds. Returns its result.
@@ -72,7 +71,7 @@ async def look_for(context: NodeContext, place: StoredBackup) -> bool | None:
     """Return whether a place has its snapshot, and report it if not. None: its destination does not answer."""
     try:
         is_there = await context.workers.run(FindSnapshot(await repository_of(context, place), place.snapshot))
-    except (HostError, NotFound):
+    except HostError, NotFound:
         return None
     if not is_there:
         await report_damage(context, place)

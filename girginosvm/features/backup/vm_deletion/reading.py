@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.backup.destinations import DestinationSpec, RecoveryKey
 from girginosvm.core.backup.record_jobs import ListRecords, ReadRecords, RecordPath
@@ -18,7 +18,6 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.versions import since
 
-T = TypeVar("T")
 _RECORDS_IN_A_JOB: Final = 1000
 
 
@@ -68,5 +67,5 @@ async def _read(
     return sorted(found, key=lambda each: -each.record.at_ms)  # the newest makes the others outdated
 
 
-def _batches(items: Sequence[T], size: int) -> Iterator[tuple[T, ...]]:
+def _batches[T](items: Sequence[T], size: int) -> Iterator[tuple[T, ...]]:
     return (tuple(items[start : start + size]) for start in range(0, len(items), size))

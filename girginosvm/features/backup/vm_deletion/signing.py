@@ -48,6 +48,6 @@ def decode_record(content: bytes, key: RecoveryKey) -> VmRecord | None:
         if hmac.compare_digest(signature, _signature(text, key)):
             try:
                 return msgspec.json.decode(text, type=VmRecord)
-            except (msgspec.MsgspecError, UnicodeDecodeError):
+            except msgspec.MsgspecError, UnicodeDecodeError:
                 return None
     return None

@@ -10,6 +10,7 @@ from pathlib import Path
 from girginosvm.core.backup.firmware_files import FIRMWARE_FILES
 from girginosvm.core.errors import disk_error
 from girginosvm.core.host.host_types import Firmware
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
@@ -35,7 +36,7 @@ async def keep_files_of_deleted_vm(work: TaskContext) -> None:
     vm, states = work.vm, work.node.host.firmware
     directory = work.node.settings.path("retained-firmware", vm.id, f"before-restore-{work.index}")
     await work.steps.run(vm, plans.Define("it returns from a backup"))
-    if not directory.exists() and (files := await states.read_files(vm.id)):
+    if not path_checks.exists(directory) and (files := await states.read_files(vm.id)):
         await _store_files(directory, files)
     if vm.firmware != Firmware.UEFI:  # the deleted VM may have had UEFI, and ``read_files`` then leaves its file out
         await states.set_variables_aside(vm.id, directory, generation=vm.generation)
@@ -44,14 +45,14 @@ async def keep_files_of_deleted_vm(work: TaskContext) -> None:
 async def keep_old_files(work: TaskContext) -> None:
     """Copy the files of a stopped VM, unless an earlier attempt has done that and may have replaced them since."""
     directory = _kept_directory(work)
-    if not directory.exists():
+    if not path_checks.exists(directory):
         await _store_files(directory, await work.node.host.firmware.read_files(work.vm.id))
 
 
 async def put_old_files_back(work: TaskContext) -> None:
     """Undo ``install_files``, if the restore has come that far."""
     directory = _kept_directory(work)
-    if directory.exists():
+    if path_checks.exists(directory):
         await work.steps.run(work.vm, plans.PowerOff("its restore has failed"))
         await install_files(work, work.vm, {path.name: path.read_bytes() for path in directory.iterdir()})
         await asyncio.to_thread(_discard, directory)

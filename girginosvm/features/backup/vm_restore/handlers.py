@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import re
 from functools import partial
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from msgspec.structs import replace
 
@@ -35,7 +35,6 @@ from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHan
 from girginosvm.features.vm.vm.tasks import decode_task, task_ended
 from girginosvm.state.reader import Reader
 
-T = TypeVar("T", bound=RestoreTask)
 _PACK: Final = re.compile(r"\bdata/([0-9a-f]{64})\b")
 _RESTART_PAUSE_S: Final = 15.0
 
@@ -46,7 +45,7 @@ async def _restore_new_vm(work: TaskContext, task: NewVmTask) -> None:
     await _set_up_firmware(work, task, files)
 
 
-async def fill_new_vm(work: TaskContext, task: T) -> tuple[T, dict[str, bytes]]:
+async def fill_new_vm[T: RestoreTask](work: TaskContext, task: T) -> tuple[T, dict[str, bytes]]:
     """Write the disks. Returns the task as it is then, and the files for the VM's firmware. It can be cancelled."""
     files = None
     if not await _has_disks(work):
@@ -122,7 +121,7 @@ async def _has_disks(work: TaskContext) -> bool:
     return isinstance(task, RestoreTask) and task.has_disks
 
 
-async def _reload(work: TaskContext, task: T) -> T:
+async def _reload[T: RestoreTask](work: TaskContext, task: T) -> T:
     """Return the task as the log has it now. It may have another backup."""
     await work.reload()
     if work.vm.task is None or work.vm.task.created_index != work.index:
@@ -137,7 +136,7 @@ async def _write_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]
     return files
 
 
-async def _create_disks(work: TaskContext, task: T) -> tuple[T, str, dict[str, bytes]]:
+async def _create_disks[T: RestoreTask](work: TaskContext, task: T) -> tuple[T, str, dict[str, bytes]]:
     """Returns the task with the backup that could be read, the ID of the place that was read, and its other files."""
     suspects: list[str] = []
     async with contextlib.AsyncExitStack() as turn:

@@ -109,7 +109,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         image = images.get_ready_image(reader, self.image)
         pool = storage.pool_capacity(reader, self.pool)
         tags = tuple(self.tags.replace(",", " ").split())
-        create = CreateVm(**msgspec.structs.asdict(self) | {"tags": tags})
+        create = CreateVm(**{**msgspec.structs.asdict(self), "tags": tags})
         hardware = new_hardware(reader, create, image)
         if self.name:
             self._check_name_and_quota(reader, hardware)

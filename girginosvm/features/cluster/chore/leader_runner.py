@@ -54,7 +54,7 @@ class LeaderChoreRunner:
         try:
             if poll_s is not None and (view := await context.control.view()).leader == context.node:
                 return min(poll_s, await self._lead(view) or poll_s)
-        except (NoQuorum, OutcomeUnknown, Unavailable):  # expected while nodes restart
+        except NoQuorum, OutcomeUnknown, Unavailable:  # expected while nodes restart
             pass
         self._leads_since_ms = None
         return poll_s

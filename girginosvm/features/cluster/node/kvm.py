@@ -12,6 +12,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, KvmProbe
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
@@ -56,7 +57,7 @@ class KvmStatus(msgspec.Struct, frozen=True):
 
 async def kvm_status(context: NodeContext) -> KvmStatus:
     """Return the status without a delay, once the first test of this process has ended."""
-    has_had_kvm = _marker(context).exists()
+    has_had_kvm = path_checks.exists(_marker(context))
     probe = await context.host.facts.kvm(keeps_trying=has_had_kvm)
     if probe.works and not has_had_kvm:
         _remember(context)
@@ -66,7 +67,7 @@ async def kvm_status(context: NodeContext) -> KvmStatus:
 async def remember_reported_kvm(context: NodeContext) -> None:
     """Remember the KVM that an earlier release has reported. The agent calls this before it works on any VM."""
     node = await context.read(lambda reader: find_node(reader, context.node))
-    if node is not None and node.acceleration == Acceleration.KVM and not _marker(context).exists():
+    if node is not None and node.acceleration == Acceleration.KVM and not path_checks.exists(_marker(context)):
         _remember(context)
 
 

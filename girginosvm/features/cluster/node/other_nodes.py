@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TypeVar
 from urllib.parse import urlencode
 
 import msgspec
@@ -16,8 +15,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.shared.context import NodeContext
 
-AnswerT = TypeVar("AnswerT")
-
 
 async def older_release(context: NodeContext, node: str) -> Conflict:
     """Return the error for a valid request that another node has not understood."""
@@ -27,7 +24,7 @@ async def older_release(context: NodeContext, node: str) -> Conflict:
     )
 
 
-async def ask_node(
+async def ask_node[AnswerT](
     context: NodeContext,
     node: str,
     request: AgentRequest | Query,

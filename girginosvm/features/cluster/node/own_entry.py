@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import TypeVar
 
 from girginosvm import __version__
 from girginosvm.core.action import Command
@@ -20,10 +19,8 @@ from girginosvm.features.cluster.node.commands import ConfirmNode, ReportRelease
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.state.reader import Reader
 
-T = TypeVar("T")
 
-
-async def read_after_own_entry(
+async def read_after_own_entry[T](
     context: NodeContext, fetch: Callable[[Reader], T], *, report: Command | None = None
 ) -> T:
     """Return what ``fetch`` reads from a database that has every change which the cluster has made before this call.

@@ -90,7 +90,7 @@ class DrillReconciler:
             command = MoveForDrill(vm=run.vm, node=context.node, drill=run.created_index)
             try:
                 await self._mover.try_move(Move(run.vm, command, Urgency.ROUTINE, partial(plan.may_move, run=run)))
-            except (NoQuorum, OutcomeUnknown):
+            except NoQuorum, OutcomeUnknown:
                 raise
             except Problem as refusal:
                 is_brief = isinstance(refusal, Unavailable) and refusal.code != "replica-outdated"

@@ -21,6 +21,7 @@ from girginosvm.core.host.host_types import DomainSpec, VolumeSpec
 from girginosvm.core.host.pool_paths import disk_path
 from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.core.storage.kinds import kind_of
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
@@ -71,7 +72,7 @@ class TrialBoot:
 
     def is_left_over(self) -> bool:
         """Return whether the host has parts of a trial guest that no drill uses."""
-        return not self._lock.locked() and self._record.exists()
+        return not self._lock.locked() and path_checks.exists(self._record)
 
     async def delete_leftover(self) -> None:
         """Delete those parts."""
@@ -207,7 +208,7 @@ class TrialBoot:
         )
 
     async def _delete(self) -> None:
-        if not self._record.exists():
+        if not path_checks.exists(self._record):
             return
         await self._host.domains.power_off(DRILL_VM, generation=_GENERATION)
         await self._host.domains.undefine(DRILL_VM, generation=_GENERATION)

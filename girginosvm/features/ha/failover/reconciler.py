@@ -97,7 +97,7 @@ class FailoverReconciler:
                 self._offered_ms.clear()
             if state.reported != self._settings:
                 await self._context.propose(ReportHaSettings(node=self._context.node, policy=self._settings))
-        except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause would delay the failover
+        except NoQuorum, OutcomeUnknown, Unavailable:  # a growing pause would delay the failover
             return _RETRY_S
         return min(waits_s, default=None)
 

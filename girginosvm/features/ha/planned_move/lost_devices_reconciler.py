@@ -104,7 +104,7 @@ class LostDeviceReconciler:
     async def _propose(self, command: Command) -> None:
         try:
             await self._context.propose(command)
-        except (NoQuorum, OutcomeUnknown):  # a growing pause would delay the report when the leader is back
+        except NoQuorum, OutcomeUnknown:  # a growing pause would delay the report when the leader is back
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 

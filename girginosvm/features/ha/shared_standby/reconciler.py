@@ -93,7 +93,7 @@ class StandbyReconciler:
                     continue
                 with queue.isolate(f"VM {command.vm}"):
                     await context.propose(command)
-        except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause would leave VMs unprotected for longer
+        except NoQuorum, OutcomeUnknown, Unavailable:  # a growing pause would leave VMs unprotected for longer
             return _CHECK_INTERVAL_S
         waits_s = (max(ms - now_ms, 1) / 1000 for ms in (*self._due_ms.values(), *silent_at_ms))
         return _CHECK_INTERVAL_S if stranded else min(waits_s, default=None)

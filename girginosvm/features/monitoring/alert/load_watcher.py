@@ -95,5 +95,5 @@ class LoadWatcher:
         actor = Actor("node", f"node:{context.node}", context.node_name, Role.VIEWER)
         try:
             return await node_load(context, ListNodeLoad(node=node), actor)
-        except (Problem, msgspec.MsgspecError):
+        except Problem, msgspec.MsgspecError:
             return NodeLoad([])

@@ -15,6 +15,7 @@ from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.domain_names import ascii_domain
 from girginosvm.core.parsing.pem import parse_ca_cert
+from girginosvm.core.parsing.stable_text import ip_text, is_printable
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.monitoring.alert_channel.records import ChannelSettings, OpenChannel
@@ -140,7 +141,7 @@ def _parse(name: str, value: Any) -> Any:
 def _password(text: str) -> str:
     """Blanks are part of a password, but a line end is not."""
     text = text.removeprefix("\ufeff").rstrip("\r\n")
-    if not text.isprintable():
+    if not is_printable(text):
         raise ValueError(phrase("it must be one line without control characters"))
     return text
 
@@ -159,7 +160,7 @@ def _host(text: str) -> str:
     if is_forbidden_host(host):
         raise ValueError(phrase("{host} is a link-local or metadata address, which nodes never connect to", host=host))
     try:
-        return str(ipaddress.ip_address(host))
+        return ip_text(ipaddress.ip_address(host))
     except ValueError:
         if not _HOST_NAME.fullmatch(host):
             raise wrong from None

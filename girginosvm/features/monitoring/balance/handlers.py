@@ -73,7 +73,7 @@ async def gather_figures(context: NodeContext, asked: Iterable[str]) -> dict[str
     async def ask(node: str) -> tuple[str, NodeFigures | None]:
         try:
             return node, (await _recent_load(context, ShowRecentLoad(node=node), actor)).figures
-        except (Problem, msgspec.MsgspecError):
+        except Problem, msgspec.MsgspecError:
             return node, None
 
     return {node: figures for node, figures in await asyncio.gather(*map(ask, asked)) if figures}

@@ -72,7 +72,7 @@ class MoveReconciler:
         assert isinstance(command, StartBalanceMove)
         try:
             await self._context.propose(command)
-        except (NoQuorum, OutcomeUnknown):
+        except NoQuorum, OutcomeUnknown:
             raise
         except Problem as refusal:
             await self._drop(command.number, clauses([refusal.cause]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -37,10 +37,9 @@ _ORDERS: Final[dict[str, Callable[[VmLoad], float]]] = {
     "io-wait": lambda load: -1 if load.io_wait_percent is None else load.io_wait_percent,
     "steal": lambda load: -1 if load.steal_percent is None else load.steal_percent,
 }
-AnswerT = TypeVar("AnswerT")
 
 
-async def _ask(context: NodeContext, node: str, path: str, actor: Actor, answer: type[AnswerT]) -> AnswerT:
+async def _ask[AnswerT](context: NodeContext, node: str, path: str, actor: Actor, answer: type[AnswerT]) -> AnswerT:
     request = ForwardedRequest(actor=actor, path=f"/v1/nodes/{node}/{path}")
     try:
         async with asyncio.timeout(_TIMEOUT_S), context.peers.forward(node, request) as chunks:
@@ -84,7 +83,7 @@ async def _vm_history(context: NodeContext, request: requests.ShowVmHistory, act
         try:
             async with asyncio.timeout(_HOST_TIMEOUT_S):
                 part = await part_of(node)
-        except (Problem, TimeoutError):
+        except Problem, TimeoutError:
             return None
         return part if any(value is not None for value in part.cpu_percent) else None
 
@@ -114,7 +113,7 @@ async def _host_loads(context: NodeContext, request: requests.ListHostLoad, acto
         try:
             async with asyncio.timeout(_HOST_TIMEOUT_S):
                 host = (await node_load(context, requests.ListNodeLoad(node=node["id"]), actor)).host
-        except (Problem, TimeoutError):
+        except Problem, TimeoutError:
             return None
         return HostLoad(**msgspec.structs.asdict(host), **node) if host else None
 

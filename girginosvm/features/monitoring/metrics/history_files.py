@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from girginosvm.core.system import path_checks
 from girginosvm.features.monitoring.metrics.requests import Load, LoadHistory, Range, Use
 
 MAX_AGE_S: Final = 366 * 86_400
@@ -79,7 +80,7 @@ def _append_waits(file: int, offset: int, start_s: int, load: Load) -> None:
 
 def read(path: Path, time_s: int, span: Range) -> LoadHistory:
     """Return the averages of a range for the steps up to ``time_s``. Without a file all of them are gaps."""
-    ring, data = _RINGS[span], path.read_bytes() if path.exists() else b""
+    ring, data = _RINGS[span], path.read_bytes() if path_checks.exists(path) else b""
     if span == "year" and len(data) <= _YEAR_OFFSET:
         data = data.ljust(_YEAR_OFFSET, b"\0") + _year_from_month(data)
     times = [(time_s // ring.step_s - age) * ring.step_s for age in reversed(range(ring.steps))]
@@ -120,7 +121,10 @@ def _year_from_month(data: bytes) -> bytes:
     ring = bytearray(year.steps * _RECORD.size)
     for start_s, hours in sorted(days.items()):
         counts, rows = zip(*hours, strict=True)
-        averages = (math.fsum(map(operator.mul, column, counts)) / sum(counts) for column in zip(*rows, strict=True))
+        averages = (
+            math.fsum(map(operator.mul, column, counts, strict=True)) / sum(counts)
+            for column in zip(*rows, strict=True)
+        )
         _RECORD.pack_into(ring, year.offset(start_s) - _YEAR_OFFSET, start_s, sum(counts), *averages)
     return bytes(ring)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
 from functools import cache
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from girginosvm.core.host.address_ranges import collapse, contains
 from girginosvm.core.host.network_types import PacketRule
@@ -23,7 +23,6 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 Rules = tuple[FirewallRule, ...]
-T = TypeVar("T")
 ENFORCED_PREFIX: Final = "enforced:"
 _ENFORCED_GROUPS: Final = """
 SELECT name FROM enforced_group WHERE customer IN ('', ?) GROUP BY name HAVING min(applies) ORDER BY name"""
@@ -44,7 +43,7 @@ class Expansions:
         self._used: dict[Hashable, Any] = {}
         self._earlier: dict[Hashable, Any] = {}
 
-    def get(self, function: Callable[..., T], *arguments: Hashable) -> T:
+    def get[T](self, function: Callable[..., T], *arguments: Hashable) -> T:
         """Return the result of a pure function."""
         key = function, arguments
         if key not in self._used:

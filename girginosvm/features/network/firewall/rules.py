@@ -17,6 +17,7 @@ from girginosvm.core.host.address_ranges import split_into_networks
 from girginosvm.core.host.network_types import Direction, IpProtocol, Verdict
 from girginosvm.core.host.networks import parse_prefix, parse_range
 from girginosvm.core.parsing import rule_fields
+from girginosvm.core.parsing.stable_text import ip_text
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
@@ -160,7 +161,7 @@ def _normalize_remote(text: str) -> list[str]:
                 value=repr(text[:60]),
             )
         )
-    return [str(each.network_address if each.prefixlen == each.max_prefixlen else each) for each in prefixes]
+    return [ip_text(each.network_address if each.prefixlen == each.max_prefixlen else each) for each in prefixes]
 
 
 def parse_ports(text: str) -> tuple[tuple[int, int], ...]:

@@ -62,11 +62,11 @@ class AddNetwork(NetworkFields, frozen=True, kw_only=True):
         check_dhcp(define_network(self.without_ranges()), self.dhcp)
 
     @since(level=3, before=legacy.without_dhcp)
-    def for_cluster(self, db: Database) -> "AddNetwork":
+    def for_cluster(self, db: Database) -> AddNetwork:
         """Return the command with only those settings that the cluster knows."""
         return self
 
-    def without_ranges(self) -> "AddNetwork":
+    def without_ranges(self) -> AddNetwork:
         """Return the command as it enters the log: with each of its single addresses."""
         return msgspec.structs.replace(self, addresses=expand_ranges("/addresses", self.addresses))
 
@@ -85,7 +85,7 @@ class AddNetwork(NetworkFields, frozen=True, kw_only=True):
             network = msgspec.structs.replace(network, project=project_for_stranger(tx, self.project))
         creation.require_free_names(tx, network)
         require_no_overlap(tx, network)
-        columns = msgspec.structs.asdict(network) | {"number": creation.free_number(tx)}
+        columns = {**msgspec.structs.asdict(network), "number": creation.free_number(tx)}
         network_id = creation.insert_network(tx, **columns)
         set_dhcp(tx, network_id, bool(self.dhcp) if tx.actor.is_node else self.dhcp)  # a join applies no default
         return {"network": network_id, "kind": network.kind, "firewall": network.firewall}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -19,7 +19,6 @@ from girginosvm.state.tx import Tx
 if TYPE_CHECKING:
     from girginosvm.features.cluster.node.messages import PlacementMessage
 
-_FieldsT = TypeVar("_FieldsT", bound=NetworkFields)
 _COLUMNS_AT_LEVEL_1: Final = ("name", "kind", "bridge", "cidr", "gateway", "range_start", "range_end", "dns", "mtu")
 
 
@@ -31,7 +30,7 @@ def add_network(command: NetworkFields, tx: Tx) -> dict[str, str]:
     network = _define_network(command)
     creation.require_free_names(tx, network)
     if tx.level > 1:
-        columns = msgspec.structs.asdict(network) | {"number": creation.free_number(tx)}
+        columns = {**msgspec.structs.asdict(network), "number": creation.free_number(tx)}
     else:
         columns = {name: getattr(network, name) for name in _COLUMNS_AT_LEVEL_1}
     network_id = creation.insert_network(tx, **columns)
@@ -39,7 +38,7 @@ def add_network(command: NetworkFields, tx: Tx) -> dict[str, str]:
     return {"network": network_id}
 
 
-def without_dhcp(command: _FieldsT, db: Database) -> _FieldsT:
+def without_dhcp[FieldsT: NetworkFields](command: FieldsT, db: Database) -> FieldsT:
     """Return the command without the setting that feature levels 1 and 2 would refuse."""
     return msgspec.structs.replace(command, dhcp=None)
 

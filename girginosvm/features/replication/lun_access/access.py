@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import HostError, Problem
@@ -17,8 +17,6 @@ from girginosvm.features.replication.lun_access.records import open_admission
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.shared_pool.records import SharedPool, shared_pool_at
 from girginosvm.state.reader import Reader
-
-T = TypeVar("T")
 
 # Callers wait so long for an admission, counted from its last step, or from when the need was noticed.
 ADMISSION_WAIT_MS: Final = 10_000
@@ -57,11 +55,11 @@ class LunAccess:
         self._lost_at_ms = self._progress_ms = context.clock.monotonic_ms()
         self._blocks: set[asyncio.Timeout] = set()
 
-    async def read(self, fetch: Callable[[Reader, SharedPool], T]) -> T:
+    async def read[T](self, fetch: Callable[[Reader, SharedPool], T]) -> T:
         """Return what ``fetch`` reads about the pool. Raises HostError if the cluster has no such pool."""
         return await self.context.read(partial(self._read, fetch=fetch))
 
-    def _read(self, reader: Reader, fetch: Callable[[Reader, SharedPool], T]) -> T:
+    def _read[T](self, reader: Reader, fetch: Callable[[Reader, SharedPool], T]) -> T:
         if (pool := shared_pool_at(reader, self.path)) is None:
             raise HostError("pool-unavailable", phrase("{path} is not a storage pool of this cluster", path=self.path))
         return fetch(reader, pool)

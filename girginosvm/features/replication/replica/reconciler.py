@@ -263,7 +263,7 @@ class ReplicaReconciler:
         try:
             with contextlib.suppress(PreconditionFailed):  # the report before a step has overtaken it
                 await self._context.propose(report)
-        except (NoQuorum, OutcomeUnknown):  # a growing pause would let commands rely on an old report
+        except NoQuorum, OutcomeUnknown:  # a growing pause would let commands rely on an old report
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 

@@ -90,7 +90,7 @@ class SharedProtectionReconciler:
                 else:
                     await run_step(context, SHARED, part, step)
                 context.log.info("protection.step", vm=part.name, step=repr(step))
-        except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause could cost the guest its network
+        except NoQuorum, OutcomeUnknown, Unavailable:  # a growing pause could cost the guest its network
             await asyncio.sleep(_RETRY_S)
 
     def _report_if_changed(self, part: Part, queue: WorkQueue, *, is_open: bool) -> None:
@@ -113,5 +113,5 @@ class SharedProtectionReconciler:
     async def _report(self, report: ReportSharedPart) -> None:
         try:
             await self._context.propose(report)
-        except (NoQuorum, OutcomeUnknown):  # a growing pause would let commands rely on an old report
+        except NoQuorum, OutcomeUnknown:  # a growing pause would let commands rely on an old report
             await asyncio.sleep(_RETRY_S)

@@ -81,7 +81,7 @@ async def _scan(context: NodeContext, monitor: _Monitor) -> NodeHealth:
 def _read_history(path: Path) -> History:
     try:
         return msgspec.json.decode(path.read_bytes(), type=History)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return History()
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Forbidden, Invalid, Problem
@@ -29,7 +29,6 @@ from girginosvm.hypervisor.storage.url_download import download_failed
 
 # A node without internet often gets no answer at all, not even from its name server.
 ANSWER_WITHIN_S: Final = 8
-T = TypeVar("T")
 
 
 def _other_ways() -> Message:
@@ -102,7 +101,7 @@ async def _look_up(internet: Internet, entry: Distribution, node: str) -> Record
     )
 
 
-async def _ask(question: Callable[[Internet, str], T], internet: Internet, url: str) -> T:
+async def _ask[T](question: Callable[[Internet, str], T], internet: Internet, url: str) -> T:
     try:
         return await asyncio.wait_for(asyncio.to_thread(question, internet, url), ANSWER_WITHIN_S)
     except TimeoutError:

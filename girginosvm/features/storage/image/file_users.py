@@ -9,6 +9,7 @@ from pathlib import Path
 from girginosvm.core.errors import HostError, InUse
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.pool_paths import format_of
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.storage_threads import is_remote_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
@@ -27,7 +28,7 @@ async def delete_unused(context: NodeContext, file: Path, other_disks: Iterable[
     """Delete the file of an image. Raises InUse ``image-in-use`` if a disk of a domain, managed or not, a retained disk
     or one of ``other_disks`` is based on it, or if that cannot be ruled out now."""
     try:
-        user = await _find_user(context, os.path.realpath(file), other_disks) if file.exists() else ""
+        user = await _find_user(context, os.path.realpath(file), other_disks) if path_checks.exists(file) else ""
     except HostError as error:
         detail = phrase(
             "{path} is not deleted yet, since a disk may need it: {reason}", path=str(file), reason=error.cause

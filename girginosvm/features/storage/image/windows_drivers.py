@@ -19,5 +19,5 @@ def find_driver_iso(db: Database, project: str) -> str:
     try:
         require_usable_in(db, image.id, project)
         return get_ready_image(db, image.id).id
-    except (Conflict, Unavailable):
+    except Conflict, Unavailable:
         return ""

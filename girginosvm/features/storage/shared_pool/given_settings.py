@@ -8,6 +8,7 @@ import re
 from typing import Final
 
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.stable_text import ip_text
 from girginosvm.core.storage.shared import NfsSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -39,7 +40,7 @@ def _host(text: str) -> str:
         return text.lower() if _HOST_NAME.fullmatch(text.lower()) else ""
     if "%" in text or address.is_unspecified:
         return ""
-    return f"[{address}]" if isinstance(address, ipaddress.IPv6Address) else str(address)
+    return f"[{ip_text(address)}]" if isinstance(address, ipaddress.IPv6Address) else str(address)
 
 
 def _monitor(word: str) -> str:

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.system import path_checks
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -108,7 +109,7 @@ class AbsenceReporter:
     def _read_note(self) -> tuple[int, bool]:
         """Return the log time of the last contact, or 0, and whether the host has booted since."""
         try:
-            return self._note.stat().st_mtime_ns // 10**6, not self._boot_mark.exists()
+            return self._note.stat().st_mtime_ns // 10**6, not path_checks.exists(self._boot_mark)
         except OSError:
             return 0, False
 
@@ -116,7 +117,7 @@ class AbsenceReporter:
         """With an older note, the next absence only seems longer. So a disk that fails stops nothing here."""
         with contextlib.suppress(OSError):
             for path in (self._boot_mark, self._note):
-                if not path.exists():
+                if not path_checks.exists(path):
                     path.parent.mkdir(parents=True, exist_ok=True)
                     path.touch()
             os.utime(self._note, ns=(self._contact_ms * 10**6,) * 2)

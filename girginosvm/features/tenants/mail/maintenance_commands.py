@@ -47,7 +47,7 @@ def _parse_time(name: str, text: str) -> int:
     try:
         if _TIME.fullmatch(text.strip()):
             return parse_time_ms(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass
     raise invalid(name, phrase("{text} is not a time such as 2027-01-31T22:00+03:00", text=repr(text)))
 

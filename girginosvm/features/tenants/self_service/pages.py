@@ -10,7 +10,7 @@ from girginosvm.core.tenant_actions import TenantQuery
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import R
+from girginosvm.state.records import Record
 from girginosvm.state.visibility.timeline import Timeline
 
 # With strict contracts. The agent does nothing else while it makes a page.
@@ -25,7 +25,7 @@ class PageQuery(TenantQuery, frozen=True, kw_only=True):
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=200)] = 50
     cursor: Annotated[str, field("Get the next page: the value `next` of the previous page.", max_length=4096)] = ""
 
-    def load(
+    def load[R: Record](
         self, kind: type[R], reader: Reader, sql: str, *params: str, order: str, timeline: Timeline = ()
     ) -> tuple[list[R], str]:
         """Return one page and the cursor of the next. ``order`` is a column, with ``-`` for descending order."""

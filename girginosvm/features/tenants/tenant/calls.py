@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from girginosvm.core.action import AgentRequest, Command, Query
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.tenants import Tenant
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
-
-T = TypeVar("T")
 
 
 class TenantCall(Protocol):
@@ -23,7 +21,7 @@ class TenantCall(Protocol):
     tenant: Tenant
     context: NodeContext
 
-    async def read(self, fetch: Callable[[Reader], T]) -> T:
+    async def read[T](self, fetch: Callable[[Reader], T]) -> T:
         """Call ``fetch`` in one read transaction. It may run twice, so it must have no side effects."""
         ...
 

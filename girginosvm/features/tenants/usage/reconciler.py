@@ -71,7 +71,7 @@ class TrafficReconciler:
             vms, accounts = tuple(each[:3] for each in sums), tuple(each.account for each in sums)
             try:
                 await self._context.propose(ReportTraffic(node=self._context.node, vms=vms, accounts=accounts))
-            except (NoQuorum, Unavailable):  # it is certain that the log does not have it
+            except NoQuorum, Unavailable:  # it is certain that the log does not have it
                 for each in sums:
                     self._meter.add(each)
                 raise

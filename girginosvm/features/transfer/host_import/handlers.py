@@ -221,7 +221,7 @@ async def _start(context: NodeContext, request: StartHostImport, actor: Actor) -
                 replace(command, wave_size=request.parallel, bandwidth_mib_s=request.bandwidth_mib_s)
             )
             items[position] = replace(shown, state="importing", vm=started["vm"])
-        except (NoQuorum, OutcomeUnknown):
+        except NoQuorum, OutcomeUnknown:
             raise
         except Problem as problem:
             items[position] = _refused(shown, problem)

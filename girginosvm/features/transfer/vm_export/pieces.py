@@ -8,6 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from girginosvm.core.ids import is_uuid
+from girginosvm.core.system import path_checks
 from girginosvm.features.shared.context import NodeContext
 
 
@@ -18,7 +19,7 @@ def piece_path(context: NodeContext, export: str, number: int) -> Path:
 
 def pieces_of(context: NodeContext, export: str) -> list[Path]:
     """Return the files of an export in their order, also unfinished ones."""
-    return sorted(context.settings.path("exports").glob(f"{export}.*"))
+    return sorted(path_checks.glob(context.settings.path("exports"), f"{export}.*"))
 
 
 def stored_exports(context: NodeContext) -> set[str]:

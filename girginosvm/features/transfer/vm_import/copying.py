@@ -7,7 +7,7 @@ import contextlib
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -32,8 +32,6 @@ from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host.plan import EnsureVolume
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler
 from girginosvm.features.vm.vm.tasks import TaskResult
-
-T = TypeVar("T")
 
 _FINAL: Final = ("import-source-changed", "volume-lost")
 # These pass by themselves. The last two come from a node that has not applied the request yet.
@@ -96,7 +94,7 @@ class _Import:
         else:
             await self._attempt(task)
 
-    async def _keep_trying(self, step: Callable[[], Awaitable[T]], attempts: float = math.inf) -> T:
+    async def _keep_trying[T](self, step: Callable[[], Awaitable[T]], attempts: float = math.inf) -> T:
         """A pool or a libvirt that does not answer must not cost the copy."""
         while True:
             try:

@@ -15,6 +15,7 @@ from girginosvm.core.converter.addresses import parse_source
 from girginosvm.core.converter.remote_jobs import RemoteSource
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.node.service import node_name
@@ -41,7 +42,7 @@ async def fetch_files(context: NodeContext, vm: str, origin: ImportOrigin) -> No
     """Get the files that this node does not have yet."""
     for position, name in enumerate(origin.files):
         file = local_files.directory_of(context, origin.ticket) / name
-        if not file.exists():
+        if not path_checks.exists(file):
             if not await _is_peer(context, origin.holder):
                 raise local_files.missing_upload(context)
             path = f"{RelayImportFile.action.path.format(name=vm)}?position={position}"
@@ -54,7 +55,7 @@ async def _is_peer(context: NodeContext, node: str) -> bool:
     return node != context.node and await context.read(lambda reader: membership_of(reader, node)) == "member"
 
 
-async def _download(context: NodeContext, node: str, path: str) -> AsyncGenerator[bytes, None]:
+async def _download(context: NodeContext, node: str, path: str) -> AsyncGenerator[bytes]:
     actor = Actor("node", f"node:{context.node}", context.node_name, Role.ADMIN)
     try:
         async with context.peers.forward(node, ForwardedRequest(actor=actor, path=path)) as chunks:

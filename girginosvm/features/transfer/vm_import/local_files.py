@@ -17,6 +17,7 @@ from girginosvm.core.converter.file_jobs import files_changed
 from girginosvm.core.downloads import Attachment
 from girginosvm.core.errors import Conflict, HostError, Invalid, NotFound, disk_error
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.system.threads import finish_in_thread
 from girginosvm.core.texts.phrases import phrase
@@ -109,7 +110,7 @@ def _link(request: LinkImportFile, part: Path) -> bool:
         if not (is_meant and file.st_uid == os.geteuid() and is_public(file)) or _was_written_later(part):
             return False
         fsync_path(part)
-    except (OSError, ValueError):  # usually another file system
+    except OSError, ValueError:  # usually another file system
         return False
     return True
 
@@ -173,7 +174,7 @@ async def receive_file(path: Path, chunks: AsyncIterator[bytes]) -> None:
 def last_changes_ms(context: NodeContext) -> dict[str, int]:
     """Return when something was last written to each directory, by its name."""
     changes = {}
-    for directory in directory_of(context, "").glob("*/"):
+    for directory in path_checks.glob(directory_of(context, ""), "*/"):
         with contextlib.suppress(FileNotFoundError):
             changes[directory.name] = (
                 max(path.lstat().st_mtime_ns for path in (directory, *directory.iterdir())) // 10**6
@@ -184,5 +185,5 @@ def last_changes_ms(context: NodeContext) -> dict[str, int]:
 async def remove_directory(context: NodeContext, name: str) -> None:
     """Delete a directory, if it exists."""
     directory = directory_of(context, name)
-    if directory.exists():
+    if path_checks.exists(directory):
         await finish_in_thread(lambda: shutil.rmtree(directory, ignore_errors=True))

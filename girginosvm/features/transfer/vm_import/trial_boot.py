@@ -15,6 +15,7 @@ from girginosvm.core.converter.file_jobs import DEFAULT_LOADER, FindLoader
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError, NotFound
 from girginosvm.core.host.probe_types import IsolatedNic
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.restore_test.handlers import require_host_stays, wait_for_agent
 from girginosvm.features.ha.guest_probe.handlers import fetch_screenshot, write_screenshot
@@ -90,7 +91,7 @@ async def save_screenshot(work: TaskContext) -> bool:
     """Save the screen of the trial guest, and return whether it had one."""
     path = screenshot_path(work.node, work.vm.id)
     await write_screenshot(work.node, work.vm.id, path)
-    return path.exists()
+    return path_checks.exists(path)
 
 
 async def end_trial(work: TaskContext) -> None:
@@ -109,7 +110,7 @@ async def show_screenshot(context: NodeContext, request: ShowImportScreenshot, a
     if vm.node != context.node:
         return await fetch_screenshot(context, vm.node, request.action.path.format(name=vm.id), actor)
     path = screenshot_path(context, vm.id)
-    if not (task.last_trial and path.exists()):
+    if not (task.last_trial and path_checks.exists(path)):
         detail = phrase("there is no screenshot of a trial boot of VM {name}", name=vm.name)
         raise NotFound("screenshot-missing", detail, hint=f"girginosvm vm import try {vm.name}")
     return Screenshot(rfc3339(path.stat().st_mtime_ns // 10**6), await asyncio.to_thread(path.read_bytes))

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -21,7 +22,7 @@ _RETRY_S: Final = 2.0
 @once_per_agent
 def _unreported(context: NodeContext) -> dict[Path, ReportStartWithoutQuorum]:
     reports = {}
-    for path in sorted(context.settings.path(_DIRECTORY).glob("*.json")):
+    for path in sorted(path_checks.glob(context.settings.path(_DIRECTORY), "*.json")):
         with contextlib.suppress(OSError, msgspec.DecodeError):
             reports[path] = msgspec.json.decode(path.read_bytes(), type=ReportStartWithoutQuorum)
     return reports

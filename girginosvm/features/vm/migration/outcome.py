@@ -67,7 +67,7 @@ async def propose_until_known(
         try:
             await context.propose(command)
             return
-        except (NoQuorum, OutcomeUnknown, Unavailable):
+        except NoQuorum, OutcomeUnknown, Unavailable:
             await asyncio.sleep(_RETRY_S)
 
 

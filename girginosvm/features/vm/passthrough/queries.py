@@ -126,7 +126,8 @@ def describe_mapping(db: Database, mapping: StoredMapping) -> DeviceMapping:
 def _describe_device(row: Row) -> ListedHostDevice:
     device = records.decode_device(row["report"])
     return ListedHostDevice(
-        **{name: row[name] for name in (*_FIELDS, "vm_id")} | {"mappings": tuple(sorted(row["mappings"].split()))},
+        **{name: row[name] for name in (*_FIELDS, "vm_id") if name != "mappings"},
+        mappings=tuple(sorted(row["mappings"].split())),
         card=device.card,
         companions=device.companions,
         reason=str(device.reason or ""),

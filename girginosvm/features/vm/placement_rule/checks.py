@@ -48,7 +48,7 @@ def keeping_rules(tx: Tx, vm: str) -> Iterator[None]:
 def _check_changed_vm(tx: Tx, vm: str, rule: str) -> None:
     try:
         _check_vms(tx, (vm,), rule)
-    except (Conflict, SafetyCheckFailed):
+    except Conflict, SafetyCheckFailed:
         if not tx.actor.is_confined:
             raise
         # The reason may name VMs of other projects.

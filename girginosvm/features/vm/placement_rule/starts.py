@@ -6,7 +6,7 @@ A restart after a crash or a boot, and a reboot, are not checked: the guest was 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -21,8 +21,6 @@ from girginosvm.features.vm.vm.records import Vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
-
-Answer = TypeVar("Answer", bound=msgspec.Struct)
 
 _HARD_RULES: Final = """SELECT rule FROM placement_member JOIN placement_rule ON id = rule
 WHERE vm = ? AND NOT is_soft ORDER BY rule"""
@@ -66,7 +64,7 @@ def check_start(tx: Tx, vm: Vm) -> Message | None:
     return phrase("{reason}, but it is started; {advice}", reason=detail, advice=hint)
 
 
-def with_warning(answer: Answer, warning: Message | None) -> Answer:
+def with_warning[Answer: msgspec.Struct](answer: Answer, warning: Message | None) -> Answer:
     """Return an answer that has the fields ``warnings`` and ``warnings_said``, with the result of ``check_start``."""
     if warning is None:
         return answer

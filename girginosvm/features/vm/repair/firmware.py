@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import Conflict, HostError, disk_error
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.repair.uefi_reset import ResetUefiTask, not_stopped
@@ -29,10 +30,10 @@ async def _reset(work: TaskContext, task: ResetUefiTask) -> None:
     await work.steps.run(vm, plans.Define("it gets other UEFI variables"))
     with _as_disk_error(work):
         directory = _find_directory(work) or _choose_directory(work, task)
-        if not (directory / _VARIABLES).exists():
+        if not path_checks.exists(directory / _VARIABLES):
             await asyncio.to_thread(_store, directory, await _read_variables(work))
         # After a crash, the VM may have a file that the first attempt has written.
-        target = directory / "repeated" if any(directory.glob("*_VARS.*")) else directory
+        target = directory / "repeated" if any(path_checks.glob(directory, "*_VARS.*")) else directory
         await firmware.set_variables_aside(vm.id, target, generation=vm.generation)
         if await firmware.read_variables(vm.id, generation=vm.generation) is not None:
             raise not_stopped(vm.name)  # it was started without girginosvm
@@ -47,7 +48,7 @@ async def _put_back(work: TaskContext, _: ResetUefiTask) -> None:
         directory = _find_directory(work)
         if directory is None:
             return
-        if (directory / _VARIABLES).exists() and (variables := (directory / _VARIABLES).read_bytes()):
+        if path_checks.exists(directory / _VARIABLES) and (variables := (directory / _VARIABLES).read_bytes()):
             await work.node.host.firmware.restore_variables(work.vm.id, variables)
         directory.rename(directory.with_name(f"failed-{directory.name}"))
 
@@ -65,17 +66,18 @@ async def _read_variables(work: TaskContext) -> bytes:
 def _find_directory(work: TaskContext) -> Path | None:
     """Return the directory that an earlier attempt of this task has made."""
     parent = work.node.takeover_path(work.vm.id)
-    return next(iter([*parent.glob(f"uefi-reset-{work.index}"), *parent.glob(f"uefi-undo-{work.index}-of-*")]), None)
+    patterns = (f"uefi-reset-{work.index}", f"uefi-undo-{work.index}-of-*")
+    return next((path for pattern in patterns for path in path_checks.glob(parent, pattern)), None)
 
 
 def _choose_directory(work: TaskContext, task: ResetUefiTask) -> Path:
     parent = work.node.takeover_path(work.vm.id)
     if not task.undo:
         return parent / f"uefi-reset-{work.index}"
-    undone = {path.name.partition("-of-")[2] for path in parent.glob("uefi-undo-*")}
+    undone = {path.name.partition("-of-")[2] for path in path_checks.glob(parent, "uefi-undo-*")}
     kept = [
         path
-        for path in parent.glob(f"uefi-reset-*/{_VARIABLES}")
+        for path in path_checks.glob(parent, f"uefi-reset-*/{_VARIABLES}")
         if path.parent.name not in undone and path.stat().st_size
     ]
     if not kept:

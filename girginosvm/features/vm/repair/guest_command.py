@@ -8,6 +8,7 @@ import msgspec
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, Forbidden, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.parsing.stable_text import is_printable
 from girginosvm.core.peers import POSTED_PERMISSION
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
@@ -75,7 +76,7 @@ class RunInGuest(AgentRequest, frozen=True, kw_only=True):
         first = self.command[0]
         is_windows_path = first[1:3] == ":\\" and first.lower().endswith(".exe")  # blanks are usual there
         name = re.split(r"[/\\]", first if is_windows_path else re.split(r"[\s=]", first.strip())[0])[-1]
-        return "".join(each for each in name if each.isprintable())[:_MAX_PROGRAM_LENGTH]
+        return "".join(each for each in name if is_printable(each))[:_MAX_PROGRAM_LENGTH]
 
 
 @action(

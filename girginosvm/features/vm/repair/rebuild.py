@@ -212,5 +212,5 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         if replicas.uses_replicas(tx, self.vm):
             require_firmware_on_standby(tx, row, task.firmware)
             path = changes.begin_new_disk(tx, row, 0, pool=old.pool, size_bytes=size_bytes, image=image.id)
-            task = RebuildReplicatedTask(**msgspec.structs.asdict(task) | {"path": path})
+            task = RebuildReplicatedTask(**{**msgspec.structs.asdict(task), "path": path})
         return with_warning(tasks.start_task(tx, row, task), warning)

@@ -393,7 +393,7 @@ class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
     memory_paths: dict[str, str]
 
     @classmethod
-    def of(cls, snapshots: list[StoredSnapshot]) -> "DeleteSnapshotsTask":
+    def of(cls, snapshots: list[StoredSnapshot]) -> DeleteSnapshotsTask:
         """Return the task that deletes these snapshots."""
         return cls(memory_paths={row.id: row.memory_path for row in snapshots})
 

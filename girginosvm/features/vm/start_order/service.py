@@ -135,9 +135,9 @@ def _has_two_owners(tx: Tx, link: Link) -> bool:
 def restore_link(tx: Tx, vm: str, saved: SavedLink) -> Message | None:
     """Give a link back to a VM. The other VM may come later. Returns a remark if the link no longer fits."""
     other = find_vm(tx, saved.awaited)
-    values = msgspec.structs.asdict(saved) | {"awaited_name": other.name if other else saved.awaited_name}
+    values = {**msgspec.structs.asdict(saved), "awaited_name": other.name if other else saved.awaited_name}
     try:
-        _store(tx, Link(vm=vm, **values | {"ready": parse_ready(saved.ready)}))
+        _store(tx, Link(vm=vm, **{**values, "ready": parse_ready(saved.ready)}))
     except Problem:  # its text may name the VM of another customer
         return phrase("it lacks a part of its start order, which no longer fits the other VMs")
     return None

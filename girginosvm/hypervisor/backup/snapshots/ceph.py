@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.backup.disks import ByteRange
 from girginosvm.core.errors import HostError
@@ -20,7 +20,6 @@ from girginosvm.hypervisor.backup.snapshots.store import (
 from girginosvm.hypervisor.shared_storage.ceph import backup_snapshots, causes, status
 from girginosvm.hypervisor.shared_storage.ceph.connection import PoolConnection
 
-ResultT = TypeVar("ResultT")
 _CHANGE_S: Final = 90.0  # the lock of a killed QEMU can be taken after 30 s
 _PART_BYTES: Final = 16 * GIB  # compared in one call, which asks about each of its objects
 
@@ -80,7 +79,7 @@ class CephSnapshots:
         """Replace the notes of a disk."""
         await self._change(backup_snapshots.write_notes, path, notes.decode())
 
-    async def _change(self, function: Callable[..., ResultT], path: str, text: str) -> ResultT:
+    async def _change[ResultT](self, function: Callable[..., ResultT], path: str, text: str) -> ResultT:
         connection = self._connection(path)
         try:
             async with asyncio.timeout(_CHANGE_S):

@@ -14,6 +14,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 from girginosvm.hypervisor.backup.snapshots import thin_delta
 from girginosvm.hypervisor.backup.snapshots.store import (
@@ -82,7 +83,7 @@ class ThinSnapshots:
                 raise lvm.missing_thin_pool(*lvm_names(pool))
             return {}
         noted = {self._notes(each.backup_of[0]) for each in volumes.values() if each.backup_of}
-        for file in set((self._directory / lvm_names(pool)[0]).glob(f"*{_NOTES}")) - noted:
+        for file in set(path_checks.glob(self._directory / lvm_names(pool)[0], f"*{_NOTES}")) - noted:
             file.unlink(missing_ok=True)
         with contextlib.suppress(HostError):  # the next comparison tries again
             await thin_delta.PoolMetadata(volumes[pool], self._directory).release_leftover()

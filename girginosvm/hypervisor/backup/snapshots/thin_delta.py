@@ -18,6 +18,7 @@ from xml.parsers import expat
 from girginosvm.core.backup.disks import ByteRange
 from girginosvm.core.backup.exports import BITMAP_GRANULARITY_BYTES
 from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.hypervisor.process import run, run_checked
 from girginosvm.hypervisor.storage.lvm import LogicalVolume
@@ -88,7 +89,7 @@ class PoolMetadata:
         return tuple(report.ranges)
 
     async def _release_own(self) -> None:
-        if self._mark.exists():
+        if path_checks.exists(self._mark):
             if await self._held_root() != _NONE_HELD:
                 await run_checked(*self._message("release_metadata_snap"), timeout_s=_TIMEOUT_S)
             await self._set_mark(is_set=False)
@@ -137,7 +138,7 @@ class _Report:
     def feed(self, data: bytes) -> None:
         try:
             self._parser.Parse(data)
-        except (expat.ExpatError, KeyError, ValueError):
+        except expat.ExpatError, KeyError, ValueError:
             self._is_damaged = True
 
     def _start(self, name: str, values: dict[str, str]) -> None:

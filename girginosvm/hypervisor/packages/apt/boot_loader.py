@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 from girginosvm.hypervisor.packages import running_system
 from girginosvm.hypervisor.packages.apt import grub_menu
@@ -62,7 +63,7 @@ async def can_boot_once() -> bool:
 
 def require_room() -> None:
     """Raise HostError unless /boot has room for another kernel of the size of the running one, and a quarter more."""
-    needed = sum(file.stat().st_size for file in _BOOT.glob(f"*-{running_system.kernel()}")) * 5 // 4
+    needed = sum(file.stat().st_size for file in path_checks.glob(_BOOT, f"*-{running_system.kernel()}")) * 5 // 4
     if shutil.disk_usage(_BOOT).free < needed:
         raise HostError(
             "program-failed",
@@ -154,7 +155,7 @@ def _bootable_entry(kernel: str) -> Entry:
     # update-grub also lists a kernel whose initial RAM disk could not be written.
     needs_disk = f"initrd.img-{running}" in entries.get(running, Entry()).files
     for name in (*files, *[f"initrd.img-{kernel}"] * needs_disk):
-        if name not in files or not (_BOOT / name).is_file() or not (_BOOT / name).stat().st_size:
+        if name not in files or not path_checks.is_file(_BOOT / name) or not (_BOOT / name).stat().st_size:
             raise HostError(
                 "program-failed",
                 f"{_BOOT / name} is missing or empty. Make room in /boot, and run: apt reinstall linux-image-{kernel}",

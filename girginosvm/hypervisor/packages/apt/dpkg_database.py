@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from girginosvm.core.host.package_types import OWN_PACKAGE, Package
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor.packages.manager import InstalledPackage, lock_holder
 from girginosvm.hypervisor.packages.versions import debian_key
 from girginosvm.hypervisor.process import run_checked
@@ -76,7 +77,7 @@ def is_in_transaction() -> bool:
 
 def has_open_journal() -> bool:
     """Return whether dpkg has not merged its last changes into its database. apt refuses to work until it has."""
-    return any(file.name.isdecimal() for file in _DATABASE.glob("updates/*"))
+    return any(file.name.isdecimal() for file in path_checks.glob(_DATABASE, "updates/*"))
 
 
 async def unused_settings(since_s: float) -> list[str]:

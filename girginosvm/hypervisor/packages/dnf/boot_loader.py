@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run_checked
@@ -93,7 +94,7 @@ def release_default() -> None:
 def _entries() -> list[_Entry]:
     """Return the entries in the order of GRUB's menu, which has the newest kernel first."""
     entries = []
-    for file in _BOOT.glob("loader/entries/*.conf"):
+    for file in path_checks.glob(_BOOT, "loader/entries/*.conf"):
         values = dict(re.findall(r"^(\w+)[ \t]+(.*\S)", _read(file), re.MULTILINE))
         if "linux" in values:
             paths = (values["linux"], *values.get("initrd", "").split())
@@ -115,7 +116,7 @@ def _bootable_entry(kernel: str) -> _Entry:
     if entry is None:
         raise HostError("program-failed", f"the kernel {kernel} has no boot entry")
     for file in entry.files:  # dnf also succeeds if there was no space for the initramfs
-        if not file.is_file() or not file.stat().st_size:
+        if not path_checks.is_file(file) or not file.stat().st_size:
             build = kernel.partition("+")[0]
             raise HostError(
                 "program-failed",

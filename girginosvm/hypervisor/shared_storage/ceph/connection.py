@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.shared import RecordClients
@@ -12,7 +12,6 @@ from girginosvm.hypervisor.shared_storage.ceph import causes, status
 from girginosvm.hypervisor.shared_storage.ceph.pool_process import Login
 from girginosvm.hypervisor.shared_storage.ceph.process_client import PoolProcess
 
-ResultT = TypeVar("ResultT")
 ANSWER_S: Final = 15.0  # for a simple question, with the start of the process
 _LONG_ANSWER_S: Final = 120.0
 _RETURN_S: Final = 0.5  # how long a call waits for a pool that has not answered the last time
@@ -50,12 +49,14 @@ class PoolConnection:
                 process.is_recorded = True
         return process
 
-    async def ask(self, function: Callable[..., ResultT], *arguments: object) -> ResultT:
+    async def ask[ResultT](self, function: Callable[..., ResultT], *arguments: object) -> ResultT:
         """Like ``ask_now``, but fail soon while the pool does not answer, and else allow for a long answer."""
         await self.require_answer()
         return await self.ask_now(function, *arguments, timeout_s=_LONG_ANSWER_S)
 
-    async def ask_now(self, function: Callable[..., ResultT], *arguments: object, timeout_s: float = 0) -> ResultT:
+    async def ask_now[ResultT](
+        self, function: Callable[..., ResultT], *arguments: object, timeout_s: float = 0
+    ) -> ResultT:
         """Run an operation that changes no disk. A new process repeats it if the present one has been fenced."""
         process = self.process()
         try:

@@ -18,6 +18,7 @@ import msgspec
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.storage.ceph_access import CephAccess
 from girginosvm.core.storage.shared import RBD_PREFIX, CephSettings, SharedPoolSpec
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.shared_storage.ceph import causes
@@ -47,7 +48,7 @@ def checked_settings(spec: SharedPoolSpec) -> CephSettings:
         raise HostError("pool-unsuitable", phrase("each monitor of Ceph must be given as HOST or HOST:PORT"))
     try:
         key = base64.b64decode(spec.key, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise causes.wrong_key(settings) from None
     if len(key) != _KEY_HEADER_BYTES + int.from_bytes(key[_KEY_HEADER_BYTES - 2 : _KEY_HEADER_BYTES], "little"):
         raise causes.wrong_key(settings)
@@ -66,7 +67,7 @@ def save(access: CephAccess, spec: SharedPoolSpec) -> None:
     config = Path(access.config_file)
     text = _CONFIG.format(monitors=",".join(access.settings.monitors))
     try:
-        keys = dict(_KEY_SECTION.findall(config.read_text() if config.exists() else ""))
+        keys = dict(_KEY_SECTION.findall(config.read_text() if path_checks.exists(config) else ""))
         keys[access.settings.user] = spec.key
         text += "".join(f"[client.{user}]\nkey = {key}\n" for user, key in keys.items())
         config.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -79,7 +80,7 @@ def save(access: CephAccess, spec: SharedPoolSpec) -> None:
 
 def saved(directory: Path) -> Iterator[SharedPoolSpec]:
     """Yield the pools that an earlier agent has connected."""
-    for file in sorted(directory.glob("*.json")):
+    for file in sorted(path_checks.glob(directory, "*.json")):
         with contextlib.suppress(OSError, msgspec.DecodeError):  # the pool is then connected again
             yield msgspec.json.decode(file.read_bytes(), type=SharedPoolSpec)
 

@@ -8,7 +8,7 @@ import functools
 import itertools
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import Callable
-from typing import Any, Final, TypeVar, cast, get_type_hints
+from typing import Any, Final, cast, get_type_hints
 
 import msgspec
 
@@ -19,7 +19,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.shared_storage.ceph.pool_process import Answer, Login, Request
 from girginosvm.hypervisor.shared_storage.ceph.session import OPERATIONS, operation_name
 
-ResultT = TypeVar("ResultT")
 _MAX_ANSWER_BYTES: Final = 1 << 26
 # While a request waits, the process has to show at this interval that it works.
 _PING_S: Final = 15.0
@@ -43,7 +42,7 @@ class PoolProcess:
         """Whether another process has to take its place."""
         return self._end is not None
 
-    async def call(self, function: Callable[..., ResultT], *arguments: object) -> ResultT:
+    async def call[ResultT](self, function: Callable[..., ResultT], *arguments: object) -> ResultT:
         """Run an operation, and return its result. It continues after a cancellation, within Ceph's time limits."""
         self._has_requests.set()
         result = await self._request(operation_name(function), arguments)

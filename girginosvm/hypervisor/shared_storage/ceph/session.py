@@ -8,7 +8,7 @@ import socket
 import threading
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.ceph_access import host_and_port
@@ -17,8 +17,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.shared_storage.ceph import causes
 from girginosvm.hypervisor.shared_storage.ceph.librados import Cluster, library
 
-ResultT = TypeVar("ResultT")
-FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 OPERATIONS: Final[dict[str, Callable[..., Any]]] = {}
 _SLOW_CONNECTION_S: Final = 2.0
 _DEFAULT_PORTS: Final = {"v2": "3300", "v1": "6789"}
@@ -35,7 +33,7 @@ _OPTIONS: Final = {
 }
 
 
-def operation(function: FunctionT) -> FunctionT:
+def operation[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
     """Declare a function that runs in the process of a pool. Its first argument is the ``Session``."""
     OPERATIONS[operation_name(function)] = function
     return function
@@ -46,7 +44,7 @@ def operation_name(function: Callable[..., Any]) -> str:
     return f"{function.__module__}.{function.__name__}"
 
 
-def in_parallel(work: Callable[[str], ResultT], items: Collection[str], threads: int = 16) -> list[ResultT]:
+def in_parallel[ResultT](work: Callable[[str], ResultT], items: Collection[str], threads: int = 16) -> list[ResultT]:
     """Return the result for each item. An error is raised when no work is in progress any more."""
     with ThreadPoolExecutor(threads) as executor:
         return list(executor.map(work, items))
@@ -99,7 +97,7 @@ class Session(Cluster):
             inquiry.cancel()
         try:
             self._open()
-        except (OSError, HostError):
+        except OSError, HostError:
             self.close()
             raise
 

@@ -11,6 +11,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.system.storage_threads import in_storage_thread
 from girginosvm.hypervisor import file_ownership, process
@@ -67,7 +68,7 @@ def _publish(copy: Path, link: Path) -> None:
 def release(disk: Path) -> None:
     """Delete the links of a disk, unless that exists. Raises OSError."""
     directory = disk.parent / _DIRECTORY
-    names = os.listdir(directory) if directory.exists() else []
+    names = os.listdir(directory) if path_checks.exists(directory) else []
     if disk.name not in os.listdir(disk.parent):  # unlike a lookup, this fails while the pool is away
         for name in names:
             if name.partition("+")[0] == disk.name:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.phrases import phrase
 
 OWN_DIRECTORY: Final = ".girginosvm"
@@ -34,7 +35,7 @@ def _write(path: Path, data: bytes) -> None:
 def try_export(point: Path, source: str, node: str) -> bool:
     """Write a file as root and delete it. Returns False if the export is full. Raises HostError, or OSError."""
     try:
-        is_new = not (point / OWN_DIRECTORY).exists()
+        is_new = not path_checks.exists(point / OWN_DIRECTORY)
         file = (point if is_new else point / OWN_DIRECTORY) / f".probe-{node}-{point.name}"
         try:
             _write(file, b"\n")
@@ -75,7 +76,7 @@ def _require_private(status: os.stat_result, source: str) -> None:
 
 def make_directory(path: Path) -> Path:
     """Create a directory that QEMU can enter, but not its parent: that would hide a pool which is not mounted."""
-    if not path.exists():
+    if not path_checks.exists(path):
         path.mkdir(mode=0o755, exist_ok=True)
     return path
 
@@ -84,7 +85,7 @@ def read_notes(pool: Path) -> dict[str, str]:
     """Return the notes by name. Raises OSError."""
     notes = {}
     directory = pool / OWN_DIRECTORY
-    for name in os.listdir(directory) if directory.exists() else ():
+    for name in os.listdir(directory) if path_checks.exists(directory) else ():
         if name.startswith(_NOTE_PREFIX):
             with contextlib.suppress(FileNotFoundError):  # another node has just deleted it
                 notes[name.removeprefix(_NOTE_PREFIX)] = os.readlink(directory / name).removeprefix(_TEXT_PREFIX)

@@ -98,7 +98,7 @@ async def require_present_address(settings: NfsSettings, point: Path) -> None:
         return
     try:
         found = await asyncio.wait_for(in_own_thread(lambda: socket.getaddrinfo(server, _PORT), "nfs"), _LOOKUP_S)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return
     if mounted not in (present := sorted({str(address[0]) for *_, address in found})):
         detail = phrase(

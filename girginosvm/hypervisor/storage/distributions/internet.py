@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.settings import Settings
+from girginosvm.core.system.host_ca import client_context
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.storage.mirror_client import Address, PinnedConnection, embedded_ipv4, resolve_with_system
 
@@ -59,7 +60,7 @@ class Internet:
         return is_public(address)
 
     def _tls(self) -> ssl.SSLContext:
-        return ssl.create_default_context()
+        return client_context()
 
 
 class FakeInternet(Internet):
@@ -81,7 +82,7 @@ class FakeInternet(Internet):
         return host in self._servers["public"] or super()._is_public(host, address)
 
     def _tls(self) -> ssl.SSLContext:
-        return ssl.create_default_context(cafile=self._servers["ca"])
+        return client_context(cafile=self._servers["ca"])
 
 
 def internet_of(settings: Settings) -> Internet:

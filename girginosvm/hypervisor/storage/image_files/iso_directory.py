@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from girginosvm.core.errors import disk_error
+from girginosvm.core.system import path_checks
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.storage.mirror_client import open_regular_file
 from girginosvm.hypervisor.storage.qcow2 import unsafe_image_error
@@ -24,7 +25,7 @@ class IsoFile(NamedTuple):
 def list_iso_files(directory: Path) -> dict[str, IsoFile]:
     """Return the files by their printable names. Hidden ones are left out, since rsync writes to such names first."""
     try:
-        if not directory.exists():
+        if not path_checks.exists(directory):
             file_ownership.ensure_directory(directory, 0o755)
         paths = sorted(directory.iterdir())
     except OSError as error:

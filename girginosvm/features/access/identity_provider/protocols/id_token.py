@@ -31,7 +31,7 @@ def verify(token: str, keys: dict[str, Any], *, issuer: str, client_id: str, non
     try:
         registry = jws.JWSRegistry(algorithms=ALGORITHMS, strict_check_header=False)
         claims = jwt.decode(token, jwk.KeySet.import_key_set({"keys": keys["keys"]}), registry=registry).claims
-    except (errors.JoseError, ValueError, TypeError, KeyError):
+    except errors.JoseError, ValueError, TypeError, KeyError:
         raise RejectedError(phrase("the signature of the ID token is wrong, or its algorithm is not allowed")) from None
     audience, subject = claims.get("aud"), claims.get("sub")
     is_ours = audience in (client_id, [client_id]) or (

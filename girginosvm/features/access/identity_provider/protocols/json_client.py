@@ -41,7 +41,7 @@ async def send(url: str, ca_cert: str, *, form: Mapping[str, str] | None = None,
             return await in_own_thread(lambda: _send(connection, url, ca_cert, form, authorization), "oidc")
     except OSError as error:
         raise SendError(connection.describe(error)) from None
-    except (http.client.HTTPException, ValueError):
+    except http.client.HTTPException, ValueError:
         reason = phrase("{server} does not speak {protocol}", server=connection.server, protocol="HTTP")
         raise SendError(reason) from None
     finally:
@@ -85,5 +85,5 @@ def _send(
             status, content, location = response.status, response.read(_MAX_BYTES), response.getheader("Location", "")
     try:
         return JsonAnswer(status, msgspec.json.decode(content, type=dict[str, Any]), location)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return JsonAnswer(status, {}, location)

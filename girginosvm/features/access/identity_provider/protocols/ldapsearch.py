@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.platform import host_names
+from girginosvm.core.system import linux_calls
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.system.server_connection import Connection, SendError, resolve, tls_context
 from girginosvm.core.system.threads import in_own_thread
@@ -144,7 +145,7 @@ async def _check_address(url: str) -> None:
 
 @contextlib.contextmanager
 def _memory_file(text: str) -> Iterator[int]:
-    with open(os.memfd_create("ldap"), "wb", buffering=0) as file:
+    with open(linux_calls.memfd_create("ldap"), "wb", buffering=0) as file:
         os.fchmod(file.fileno(), 0o600)
         file.write(text.encode())
         yield file.fileno()

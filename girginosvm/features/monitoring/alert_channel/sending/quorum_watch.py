@@ -139,7 +139,7 @@ class QuorumWatch:
         """Return the outage that an earlier process has left. One from before a join or a restore does not count."""
         try:
             outage = msgspec.json.decode(self._path.read_bytes(), type=Outage)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return None
         return outage if outage.node == self._context.node else None
 

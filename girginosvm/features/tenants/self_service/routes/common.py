@@ -7,7 +7,7 @@ from typing import Annotated
 
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.fields import field
-from girginosvm.core.tenant_actions import R, tenant_action
+from girginosvm.core.tenant_actions import TenantRequest, tenant_action
 from girginosvm.core.tenants import TenantRole
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import projects_of
@@ -20,7 +20,7 @@ OwnProject = Annotated[str, field("Project; empty: the first one.", resource="pr
 Confirm = Annotated[bool, field("Confirms that the present data of the VM is lost.")]
 
 
-def vm_change(route: str, summary: str, *, destructive: bool = False) -> Callable[[R], R]:
+def vm_change[R: type[TenantRequest]](route: str, summary: str, *, destructive: bool = False) -> Callable[[R], R]:
     """Declare a route with which members change a VM, and which answers with the operation."""
     return tenant_action(
         route, role=TenantRole.MEMBER, summary=summary, response=Accepted, status=202, destructive=destructive

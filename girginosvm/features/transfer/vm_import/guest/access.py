@@ -15,6 +15,7 @@ from girginosvm.core.converter import guest_jobs
 from girginosvm.core.converter.guest_jobs import FinishGuest, GuestNetwork, GuestOrder, OpenGuest
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import Problem, disk_error
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
@@ -54,7 +55,7 @@ class GuestAccess:
 
     def prepare_for_pass(self, task: ImportTask) -> None:
         """Start the appliance if it is needed after this pass. Changes that a trial has left unfinished are void."""
-        if self._unfinished.exists():
+        if path_checks.exists(self._unfinished):
             self._unfinished.unlink()
             fsync_path(self._scratch)
         if task.guest_network and (task.is_last or _is_unread(task)):
@@ -97,16 +98,16 @@ class GuestAccess:
 
     def _prepare(self) -> None:
         """A job that has failed before its order is started again, since libguestfs or space may have come."""
-        if (self._job is None or self._job.done()) and not self._unfinished.exists():
+        if (self._job is None or self._job.done()) and not path_checks.exists(self._unfinished):
             self._job = asyncio.create_task(self._run_job(self._orders))
 
     async def _carry_out(self, order: GuestOrder) -> GuestNetwork:
         result = await self._try(order)
-        if isinstance(result, Problem) and (result.code in _CRASHES or self._unfinished.exists()):
+        if isinstance(result, Problem) and (result.code in _CRASHES or path_checks.exists(self._unfinished)):
             result = await self._try(order)  # an appliance that has waited for days may have been killed
         if not isinstance(result, Problem):
             return result
-        if self._unfinished.exists():
+        if path_checks.exists(self._unfinished):
             raise result
         return order.known.failed(result.reported_message or result.detail[:500])
 

@@ -12,6 +12,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.system import path_checks
 from girginosvm.core.system.durable_files import fsync_path, replace_file
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.newer_state import RecoveredVm
@@ -112,7 +113,7 @@ def _write(path: Path, note: _Note) -> None:
 
 def _read_notes(directory: Path) -> dict[str, _Note]:
     notes = {}
-    for path in sorted(directory.glob("*.json")):
+    for path in sorted(path_checks.glob(directory, "*.json")):
         with contextlib.suppress(OSError, msgspec.DecodeError):
             notes[path.stem] = msgspec.json.decode(path.read_bytes(), type=_Note)
     return notes

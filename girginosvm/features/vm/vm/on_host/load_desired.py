@@ -6,7 +6,7 @@ import contextlib
 from collections import defaultdict
 from collections.abc import Collection
 from itertools import groupby
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -33,7 +33,6 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
 
-_D = TypeVar("_D", bound=Disk)
 # A row names an object that is missing, or has a value that cannot be decoded.
 _ROW_ERRORS: Final = (NotFound, LookupError, ValueError, msgspec.MsgspecError)
 _ON_THIS_NODE: Final = "vm.node = ?"
@@ -241,7 +240,7 @@ def _interfaces_by_vm(nics: list[Interface]) -> dict[str, list[Interface]]:
     return {vm: list(group) for vm, group in groupby(in_order, key=lambda nic: nic.vm)}
 
 
-def _disks_by_vm(disks: list[_D]) -> dict[str, list[_D]]:
+def _disks_by_vm[D: Disk](disks: list[D]) -> dict[str, list[D]]:
     return {vm: list(group) for vm, group in groupby(disks, key=lambda disk: disk.vm)}
 
 

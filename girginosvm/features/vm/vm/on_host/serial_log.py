@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system import path_checks
 
 MAX_BYTES: Final = 8 * MIB
 
@@ -33,15 +34,17 @@ def moved_path(log: Path) -> Path:
 
 def read_all(log: Path) -> SerialReader:
     """Return a reader from the beginning of what is kept: the log, and 4 MiB before it."""
-    size = log.stat().st_size if log.exists() else 0
+    size = log.stat().st_size if path_checks.exists(log) else 0
     return SerialReader(log, tail=size + MAX_BYTES // 2)
 
 
 def log_files(log: Path) -> list[Path]:
     """All existing files of a log, oldest first."""
-    suffixes = [(path.name.removeprefix(f"{log.name}."), path) for path in log.parent.glob(f"{log.name}.*")]
+    suffixes = [
+        (path.name.removeprefix(f"{log.name}."), path) for path in path_checks.glob(log.parent, f"{log.name}.*")
+    ]
     rotated = sorted(((int(suffix), path) for suffix, path in suffixes if suffix.isdecimal()), reverse=True)
-    return [*(path for _, path in rotated), *([log] if log.exists() else [])]
+    return [*(path for _, path in rotated), *([log] if path_checks.exists(log) else [])]
 
 
 def remove(log: Path) -> None:
@@ -52,7 +55,7 @@ def remove(log: Path) -> None:
 
 def remove_orphaned_logs(directory: Path, keep: Collection[str]) -> list[str]:
     """Delete the logs of all VMs whose ids are not in ``keep``. Returns the ids of the deleted ones."""
-    vms = {path.name.partition(".")[0] for path in directory.glob("*.log*")}
+    vms = {path.name.partition(".")[0] for path in path_checks.glob(directory, "*.log*")}
     orphaned = sorted(vms - set(keep))
     for vm in orphaned:
         remove(directory / f"{vm}.log")
@@ -80,7 +83,8 @@ def rotate(log: Path, *, max_bytes: int = MAX_BYTES) -> bool:
     """
     with contextlib.suppress(FileNotFoundError):  # the VM has not started yet, or is being deleted
         size = log.stat().st_size
-        if size > max_bytes or log.with_name(log.name + ".2").exists():  # what followed the moved file is now lost
+        if size > max_bytes or path_checks.exists(log.with_name(log.name + ".2")):
+            # What followed the moved file is now lost.
             moved_path(log).unlink(missing_ok=True)
         if size <= max_bytes:
             return False

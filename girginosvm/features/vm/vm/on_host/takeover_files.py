@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.system import path_checks
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
@@ -33,7 +34,7 @@ async def keep_takeover_files(context: NodeContext, vm: str, generation: int) ->
 
 async def start_removal_of_takeover_files(context: NodeContext, queue: WorkQueue) -> None:
     """Delete those of the VMs that no longer exist. An old database may lack a VM, so that needs an entry."""
-    directories = list(context.takeover_path("").glob("*/"))
+    directories = path_checks.glob(context.takeover_path(""), "*/")
     if not directories or _SUBJECT in queue.active():
         return
     load = partial(_without_vm, directories)

@@ -42,7 +42,6 @@ from girginosvm.features.vm.snapshot.commands import RevertSnapshot
 from girginosvm.features.vm.vm.adoption import AdoptVm
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.reports import ReportUnmanagedVms
-from tests.support import syntax_trees
 from tests.support.feature_engine import NODE, Engine
 from tests.support.node_records import create_vm
 from tests.support.recorded_imports import ORIGIN, SOURCE
@@ -150,7 +149,7 @@ WRITING_CALLS = {
 
 
 def writes_sizes(source: str) -> bool:
-    calls = [node for node in ast.walk(syntax_trees.parse(source)) if isinstance(node, ast.Call)]
+    calls = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)]
     names = {ast.unparse(call.func) for call in calls}
     inserts = {f"tx.insert({ast.unparse(call.args[0])}" for call in calls if ast.unparse(call.func) == "tx.insert"}
     return not WRITING_CALLS.isdisjoint(names | inserts)

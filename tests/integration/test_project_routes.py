@@ -275,11 +275,15 @@ def test_changes_of_the_own_project_are_admitted(teams: Teams) -> None:
     # An attached disk is no longer retained, so the deletion needs another one.
     teams.host.finish("DELETE", f"/v1/vms/{teams.host.create_vm('shop-spare', project='shop')}", force=True)
     (spare,) = teams.host.call("GET", "/v1/disks?filter=vm=shop-spare")["items"]
+    # The batch deletes another VM, too. Otherwise the VM may be gone when the single deletion arrives or is applied.
+    doomed = teams.host.create_vm("shop-doomed", project="shop")
+    teams.host.finish("POST", f"/v1/vms/{doomed}/stop", force=True)
+    spares = {"DeleteDisk": {"disk": spare["id"]}, "DeleteVms": {"vm": doomed}}
     wrong = {}
     for kind in sorted(
         changes, key=lambda kind: (kind.action.permission == "vm.delete", kind.action.method == "DELETE")
     ):
-        ids = teams.own | ({"disk": spare["id"]} if kind.action.name == "DeleteDisk" else {})
+        ids = teams.own | spares.get(kind.action.name, {})
         answer = ask(teams.client, kind, ids)
         owned = OWNERS.keys() - ({"disk"} - set(resources_of(kind).values()))  # a VM lacks a disk with the same code
         is_hidden = answer.status == 404 and answer.json["code"].removesuffix("-missing") in owned

@@ -31,7 +31,7 @@ def test_backup_takes_the_place_of_newer_disks_only_with_consent(chromium: Brows
             page.wait_for_selector("dialog [name=despite_disks]")
             violations += check(page, f"newer-disks-{look[0]}")
         assert violations == []
-        expect(page.locator("dialog")).to_contain_text("Ceph or NFS still has newer disks of this VM.")
+        expect(page.locator("dialog")).to_contain_text("A shared pool still has newer disks of this VM.")
         page.locator("dialog [name=despite_disks]").check()
         expect(page.locator("dialog")).to_contain_text("it does not use its newer disks")
         submit(page)

@@ -37,7 +37,8 @@ def test_daily_commands_answer_with_sentences(shell: Shell, tmp_path: Path) -> N
     assert show(shell, f"image upload debian --file {image}") == "The image debian was uploaded."
     assert show(shell, "net create lan --bridge br0 --cidr 10.78.0.0/24").startswith("The network lan was created")
     created = show(shell, "vm create web01 --image debian --network lan --address 10.78.0.100")
-    assert created == "web01 runs on h1, 10.78.0.100."
+    summary = "On h1, in pool default, on network lan, not protected, not backed up, all ports open."
+    assert created == f"web01 runs on h1, 10.78.0.100.\n\n{summary}"
     assert re.fullmatch(r"web01 has the new snapshot \d{4}-\S+\.", show(shell, "vm snapshot create web01"))
     assert show(shell, "vm clone web01 db").startswith("db was cloned from web01 and runs on h1")
     rows = [line.split()[:2] for line in show(shell, "vm list").splitlines()]

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
+from tests.support.browser_contexts import new_context
 from tests.support.node_processes import Node
 
 pytestmark = pytest.mark.web
@@ -25,9 +26,9 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 @pytest.fixture
 def page(chromium: Browser, node: Node) -> Iterator[Page]:
-    """The form for a network that overlaps the first one."""
-    with chromium.new_context(
-        base_url=f"https://127.0.0.1:{node.port}/", ignore_https_errors=True, locale="tr-TR"
+    """The form for a network that overlaps the first one. Nothing is preloaded: some pages load the errors' texts."""
+    with new_context(
+        chromium, base_url=f"https://127.0.0.1:{node.port}/", ignore_https_errors=True, locale="tr-TR"
     ) as context:
         page = context.new_page()
         page.goto("/")

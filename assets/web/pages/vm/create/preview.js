@@ -56,7 +56,7 @@ export function previewPlacement(onAnswer) {
       timer = setTimeout(
         () =>
           get(`/v1/placement?${query}`, signal).then(
-            show,
+            (answer) => signal.aborted || show(answer), // `get` may have waited for translations
             (problem) => problem.name !== "AbortError" && show(null),
           ),
         TYPING_PAUSE_MS,

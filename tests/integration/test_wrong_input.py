@@ -143,7 +143,7 @@ def test_invalid_image_upload_leaves_no_file(server: WrongInputNode, transport: 
 def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
     actions = [kind.action for kind in REGISTRY.actions if kind.action.path_fields and kind.action.method != "POST"]
     bodies = {"SetCustomerQuota": {"vms": 1}, "ChangeImage": {"name": "new"}, "ChangeForward": {"vm_port": 22}}
-    bodies["RenameSavedKey"] = {"name": "new"}
+    bodies |= {"RenameSavedKey": {"name": "new"}, "SetSafeguard": {"enabled": True}}
     for action in actions:
         if action.permission.startswith("self."):  # neither root nor a token has sessions
             continue
@@ -155,6 +155,10 @@ def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
         query = "?remote=192.0.2.1" if path.endswith("/firewall/test") else ""
         body = bodies.get(action.name)
         status, problem, _ = server.request("socket", action.method, path + query, body)
+        if action.name == "SetSafeguard":  # its names are a fixed choice, so another one is an invalid value
+            pointers = [error["pointer"] for error in problem["errors"]]
+            assert (status, problem["code"], pointers) == (422, "body-invalid", ["/safeguard"]), problem
+            continue
         assert (status, problem["family"]) == (404, "Missing"), path
 
 

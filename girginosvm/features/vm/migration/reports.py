@@ -9,7 +9,7 @@ A protected VM stays protected until ``CompleteMigration``. A failover before th
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
@@ -17,7 +17,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.core.texts.stored_messages import as_value, decode_message
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.replication.protection import service as protections
@@ -119,6 +119,22 @@ class ReportMigrationStep(Command, frozen=True, kw_only=True):
         if row is not None:
             operations.set_step(tx, self.vm, self.step or _usual_step(tx, row))
         return {"accepted": row is not None}
+
+
+_USUAL_STEPS: Final = (
+    "step.target-prepares",
+    "step.copying",
+    "step.copying-disks",
+    "step.copying-stopped",
+    "step.moving-shared",
+)
+
+
+def shows_usual_step(reader: Reader, row: Migration) -> bool:
+    """Return whether the operation of a migration has the step that it has while no node waits for anything."""
+    steps = reader.column("SELECT step FROM operation WHERE subject_id = ? AND state = 'running'", (row.vm,))
+    messages = (decode_message(step, "step") for step in steps)
+    return any(each is not None and each.code in _USUAL_STEPS for each in messages)
 
 
 def _usual_step(tx: Tx, row: Migration) -> Message:

@@ -12,7 +12,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import shorten
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.migration.records import Migration
-from girginosvm.features.vm.migration.reports import ReportMigrationStep
+from girginosvm.features.vm.migration.reports import ReportMigrationStep, shows_usual_step
 
 CHECK_INTERVAL_S: Final = 0.5
 # A migration ends when the other node, or libvirt on the source, has not answered for this time.
@@ -45,7 +45,7 @@ class StepReporter:
     async def show(self, step: Message | None) -> None:
         """Report a step unless it is shown; None when the wait is over. No work depends on this, so it does not fail
         without a quorum or below feature level 3."""
-        if step == self._shown:
+        if step == self._shown and not (step and await self._is_erased()):
             return
         row, short = self._row, shorten(step, 500) if step else None
         report = ReportMigrationStep(vm=row.vm, node=self._context.node, generation=row.generation, step=short)
@@ -53,6 +53,11 @@ class StepReporter:
             async with asyncio.timeout(_REPORT_TIMEOUT_S):
                 await self._context.propose(report)
             self._shown = step
+
+    async def _is_erased(self) -> bool:
+        """Return whether the operation shows no wait. Both nodes set its step, so the end of the other node's wait
+        erases that of this node too."""
+        return await self._context.read(lambda reader: shows_usual_step(reader, self._row))
 
 
 async def until_first_ends(*coroutines: Coroutine[Any, Any, None]) -> None:

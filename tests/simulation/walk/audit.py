@@ -90,6 +90,13 @@ class Request(NamedTuple):
     subjects: set[tuple[str, str]]  # the same, each with the ID of its object
 
 
+def _events_after(cluster, index):
+    """The events in the order in which they were logged. The list sorts those of one log entry by their IDs."""
+    numbers = {row["id"]: row["n"] for row in cluster.engine.rows(f"SELECT id, n FROM event WHERE log_index > {index}")}
+    events = cluster.list("ListEvents", filter=f"index>{index}", sort="index")
+    return sorted(events, key=lambda event: (event.index, numbers[event.id]))
+
+
 class Audit:
     def __init__(self):
         self.kinds = set()  # of all events so far
@@ -114,7 +121,7 @@ class Audit:
     def find_violations(self, cluster):
         """Check the events since the last call."""
         violations = []
-        for event in cluster.list("ListEvents", filter=f"index>{self._checked_index[cluster]}", sort="index"):
+        for event in _events_after(cluster, self._checked_index[cluster]):
             self._checked_index[cluster] = event.index
             self.kinds.add(event.kind)
             violations += self._check(event)

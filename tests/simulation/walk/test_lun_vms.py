@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 import pytest
 
+from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.hypervisor.fake.lun.link import WWID
 from tests.simulation.walk.imports import SOURCE
 from tests.simulation.walk.pool_requests import ask
@@ -285,6 +286,8 @@ async def test_team_uses_the_pool_when_it_is_offered_and_within_its_quota(run):
 async def test_host_that_joins_takes_vms_on_the_lun(run):
     await run.do("set_up_host")
     await step(run, "join_host")
+    # Until the new node has reported its processor, a running guest is refused with "try again in a moment".
+    await until(run, lambda: host_processor(run.cluster.engine.reader, run.cluster.node("h4").id), seconds=2)
     await step(run, "MigrateVm", vm="db", target="h4")
     await step(run, "AddDisk", vm="db", size_gb=1)
     assert await nodes_with(run, run.find_vm("db").disks[1].path) == ["h4"]

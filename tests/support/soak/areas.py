@@ -7,9 +7,10 @@ import re
 # The beginnings of words. A file can be in several areas.
 AREAS = {
     "cluster": "cluster raft state write/ member voter quorum recover lost_database join two_nodes three_nodes "
-    "three_processes removed_node replaced_node crash disk_full operation processor pending_request node",
+    "three_processes removed_node replaced_node crash disk_full operation processor pending_request node start_errors "
+    "branches new_seeds",
     "access": "auth identity directory_recipes sign_in session center acme customer quota portal audit console sandbox "
-    "project passkey team apparmor",
+    "project passkey team apparmor credentials",
     "storage": "storage disk pool volume nfs ceph lun lvm image qemu_img qemu_user growth overlay",
     "network": "net dhcp bridge firewall packet connection conntrack isolation port_forward ports route traffic tap "
     "interface ipam address spoof",
@@ -22,7 +23,8 @@ AREAS = {
     "backup": "backup kept_changes restore restic archive disaster destination worst_day returning_host recoveries",
     "transfer": "import export conver remote_source",
     "administration": "update upgrade release install rpm deb packaging compiled air_gap selftest service module dcim "
-    "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal host_run new_debian",
+    "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal host_run new_debian "
+    "package mirror",
     "monitoring": "alert metrics prometheus load diagnos doctor first_hour node_log support_bundle storage_health "
     "balanc",
     "tenants": "tenant self_service offer usage suspension billing whmcs portal customer hosting availability",

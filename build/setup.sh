@@ -21,7 +21,7 @@ has_kernel_hosts=
 case "$purpose" in
 demo) ;;
 demo-failover) has_kernel_hosts=yes ;;
-demo-ceph) packages="$packages debootstrap" programs="$programs debootstrap" ;;
+demo-ceph) packages="$packages debootstrap jq" programs="$programs debootstrap" ;;
 tests)
     has_kernel_hosts=yes
     packages="$packages rpm genisoimage patchelf ccache debootstrap openssh-client openssh-server sudo

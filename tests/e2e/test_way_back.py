@@ -22,9 +22,10 @@ OLD, NEW = KERNELS[:2]
 
 
 def documented_steps() -> list[str]:
-    """Return the commands of the manual, for this host and its old kernel."""
+    """Return the commands of the manual, for this host, its old kernel, and that kernel's minor release."""
     section = PAGE.read_text().partition("## Go back to the old kernel")[2].partition("\n## ")[0]
-    text = "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
+    text = "".join(re.findall(r"```sh\n(.*?)```", section.partition("### On AlmaLinux")[2], re.DOTALL))
+    text = re.sub(r"el10_\d+", OLD.split(".")[-2], text)
     return re.sub(r"vmlinuz-\S+", f"vmlinuz-{OLD}", text).replace(" h2", " h1").splitlines()
 
 

@@ -71,7 +71,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # Stored at first start as an administrator token, which can be revoked.
     token: str = ""
     advertise_panel_token: str = ""
-    # Memory that is never given to VMs, in MiB, and the share of each pool that stays free, in percent.
+    # Memory that is never given to VMs, in MiB, and the share of the pool `default` that stays free, in percent.
     reserve_memory_mb: Annotated[int, msgspec.Meta(ge=0, le=2**32)] = 512
     reserve_pool_percent: Annotated[int, msgspec.Meta(ge=0, le=90)] = 5
     # Cores that stay with the host and with ordinary VMs, and the tuning of VMs with dedicated ones (VDS plans).

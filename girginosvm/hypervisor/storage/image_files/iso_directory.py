@@ -57,7 +57,7 @@ def open_iso(path: Path) -> BinaryIO:
     rights = status.st_mode & (stat.S_IROTH | stat.S_IWOTH | stat.S_IWGRP)
     if status.st_uid not in (0, os.geteuid()) or rights != stat.S_IROTH:
         file.close()
-        raise unsafe_image_error("the file has the wrong owner or mode; use chown root:qemu and chmod 644")
+        raise unsafe_image_error("the file has the wrong owner or mode; use chown root and chmod 644")
     return file
 
 

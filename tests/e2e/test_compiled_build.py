@@ -1,5 +1,6 @@
 """The compiled build (``make exe``) works in a bare system without Python, and with the libraries of the target."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -79,3 +80,15 @@ def test_lintian_reports_no_error_for_its_deb(compiled_build: Path, tmp_path: Pa
     """Fails if lintian does. Most of its checks concern executables and libraries, which a stand-in does not have."""
     package = installable.package_tree(compiled_build, tmp_path, 1, kind="deb")
     installable.run(*machine.on_machine("lintian", "--allow-root", "--fail-on=error", package))
+
+
+def test_its_rpm_requires_the_openssl_of_almalinux_10_1_and_no_library_that_it_contains(
+    compiled_build: Path, tmp_path: Path
+) -> None:
+    """So rpm and dnf refuse a host with AlmaLinux 10.0, on which the program would not start, before any change."""
+    required = installable.run("rpm", "-qp", "--requires", installable.package_tree(compiled_build, tmp_path, 1))
+    versions = re.findall(r"\(OPENSSL_3\.(\d+)\.0\)", required)
+    assert max(map(int, versions), default=None) == 4
+    assert not set(re.findall(r"^[^(\n]+", required, re.MULTILINE)) & {
+        each.name for each in compiled_build.rglob("*.so*")
+    }

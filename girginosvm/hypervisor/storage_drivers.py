@@ -150,7 +150,9 @@ class Replicas(Protocol):
         ...
 
     async def allow_two_primaries(self, vm: str, *, allowed: bool) -> None:
-        """For the end of a migration, when QEMU has the disk open on both hosts. Both hosts have to allow it."""
+        """For the end of a migration, when QEMU has the disk open on both hosts. Both hosts have to allow it.
+
+        While a host also has fencing on, both hosts may give up when they try to connect again."""
         ...
 
     async def set_fencing(self, vm: str, *, enabled: bool) -> None:

@@ -139,6 +139,48 @@ async def test_disconnect_on_the_host_of_a_protected_vm_outdates_the_standby_cop
     await hosts.second.wait_for(vm, lambda replica: replica.disk == "outdated", "the outdated copy")
 
 
+@pytest.mark.parametrize("is_fenced_first", [True, False])
+async def test_write_in_flight_survives_a_gap_while_the_target_of_a_migration_is_a_primary(hosts, is_fenced_first):
+    """A flush makes the target's copy the newer one, without a changed block. DRBD 9 would connect it again, complete
+    the suspended write, and overwrite that write with the target's block."""
+    vm, (first, second) = await create_protected_disk(hosts)
+    source, target = hosts.first, hosts.second
+    await source.replicas.set_fencing(vm, enabled=is_fenced_first)
+    for host in (source, target):
+        await host.replicas.allow_two_primaries(vm, allowed=True)
+    await target.replicas.promote(vm)
+    if not is_fenced_first:
+        await source.replicas.set_fencing(vm, enabled=True)
+    hosts.cut(first)
+    assert not await source.write_completes(first, "in flight")
+    await source.wait_for(vm, lambda replica: replica.suspended, "suspended writes")
+    await target.wait_for(vm, lambda replica: not replica.is_connected, "the loss of the connection")
+    target.machine.run("dd", "if=/dev/null", f"of=/dev/drbd{second.disks[0].minor}", "conv=fsync,nocreat")
+    hosts.restore(first)
+    await source.wait_for(vm, lambda replica: replica.connection != "connecting", "a handshake")
+
+    if is_fenced_first or DRBD_VERSION < 9:  # otherwise as if DRBD had suspended the writes just after this call
+        await source.replicas.resume_writes(vm)
+    await source.replicas.set_fencing(vm, enabled=False)
+    await target.replicas.demote(vm)
+    await target.replicas.reconnect(vm, discard_own_data=True)
+    await source.replicas.reconnect(vm)
+    await source.wait_for(vm, lambda replica: replica.is_in_sync, "the end of the resync")
+    assert read(source, first, 0) == "in flight"
+
+
+async def test_protected_copies_connect_again_by_themselves_after_a_migration_has_ended(hosts):
+    vm, (first, _) = await create_protected_disk(hosts)
+    for allowed in (True, False):
+        for host in (hosts.first, hosts.second):
+            await host.replicas.allow_two_primaries(vm, allowed=allowed)
+    hosts.cut(first)
+    await hosts.first.wait_for(vm, lambda replica: replica.suspended, "suspended writes")
+    hosts.restore(first)
+    await hosts.first.wait_for(vm, lambda replica: replica.is_in_sync and not replica.suspended, "resumed writes")
+    assert write(hosts.first, first, 0, "new")
+
+
 async def test_verification_finds_a_changed_block_and_invalidation_repairs_it(hosts):
     """These are the commands of the manual."""
     vm, specs = await create_protected_disk(hosts)

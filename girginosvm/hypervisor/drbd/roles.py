@@ -1,9 +1,17 @@
-"""Sets who writes to a DRBD resource: its primaries, and whether a primary may write without the other copy."""
+"""Sets who writes to a DRBD resource: its primaries, and whether a primary may write without the other copy.
+
+With DRBD 9, a host that has fencing on and allows two primaries must not connect again by itself. A mere flush lets
+the second primary's copy count as the newer one. DRBD would then complete the suspended writes of the first primary,
+and overwrite them with old blocks. So that host has a random secret while it has both options: its connection stays,
+but a new handshake fails.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+import secrets
+from typing import Final, NamedTuple
 
+from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.hypervisor.drbd import config, kernel_module, net_options, status
 from girginosvm.hypervisor.drbd.resources import DRBDADM_TIMEOUT_S, Resources, check
 from girginosvm.hypervisor.process import run
@@ -50,12 +58,36 @@ async def allow_two_primaries(resources: Resources, vm: str, *, allowed: bool) -
     if kernel_module.loaded_version() < 9:
         await net_options.set_two_primaries(resources, spec, allowed=allowed)
         return
-    if "connecting" in connections:  # a change would wait for the end of a handshake
-        shown = await run("drbdsetup", "show", vm)  # it leaves defaults out
-        if not shown.code and ("allow-two-primaries" in shown.out) == allowed:
+    # A change would wait for the end of a handshake.
+    if "connecting" in connections:
+        present = await _read_options(spec)
+        if present.allows_two_primaries == allowed and (allowed or not present.has_random_secret):
             return
     option = f"--allow-two-primaries={'yes' if allowed else 'no'}"
-    check(spec, await resources.drbdadm(vm, "net-options", option, vm))
+    if allowed and resources.has_fencing(vm):
+        for target in _net_options_commands(spec):
+            check(spec, await run("drbdsetup", *target, option, _random_secret_option(), timeout_s=DRBDADM_TIMEOUT_S))
+    else:  # drbdadm also sets the secret of the resource file
+        check(spec, await resources.drbdadm(vm, "net-options", option, vm))
+
+
+class _Options(NamedTuple):
+    allows_two_primaries: bool  # a connected host also changes this option for the other one
+    has_random_secret: bool
+
+
+async def _read_options(spec: ReplicaSpec) -> _Options:
+    shown = await run("drbdsetup", "show", spec.vm)  # it leaves defaults out
+    check(spec, shown)
+    return _Options("allow-two-primaries" in shown.out, f'"{spec.secret}"' not in shown.out)
+
+
+def _net_options_commands(spec: ReplicaSpec) -> list[list[str]]:
+    return [["net-options", spec.vm, str(node.number)] for node in spec.nodes if node.id != spec.node]
+
+
+def _random_secret_option() -> str:
+    return f"--shared-secret={secrets.token_hex(24)}"
 
 
 async def set_fencing(resources: Resources, vm: str, *, enabled: bool) -> None:
@@ -66,8 +98,10 @@ async def set_fencing(resources: Resources, vm: str, *, enabled: bool) -> None:
         kernel_module.require_safe_for_failover()
     resources.replace(vm, "fencing", b"")
     await resources.write_config(spec, version, fencing=enabled)
+    present = await _read_options(spec) if version >= 9 else _Options(False, False)
     if version >= 9:
-        targets = [["net-options", vm, str(node.number)] for node in spec.nodes if node.id != spec.node]
+        secret = [_random_secret_option()] if enabled and present.allows_two_primaries else []
+        targets = [[*command, *secret] for command in _net_options_commands(spec)]
     else:
         targets = [["disk-options", str(disk.minor)] for disk in spec.disks]
     for target in targets:
@@ -76,6 +110,10 @@ async def set_fencing(resources: Resources, vm: str, *, enabled: bool) -> None:
         # DRBD 8.4 keeps this option with the disk. A detached one gets it from the file when it is attached.
         if _NO_DISK not in (result.err or result.out):
             check(spec, result)
+    if present.has_random_secret and not enabled:
+        await resume_writes(resources, vm)  # they may have been suspended since the caller has resumed them
+        for command in _net_options_commands(spec):
+            check(spec, await run("drbdsetup", *command, f"--shared-secret={spec.secret}"))
     if not enabled:
         resources.path(vm, "fencing").unlink()
 

@@ -241,7 +241,8 @@ class FakeResource(msgspec.Struct):
     def _shake_hands(self, first: str, second: str) -> None:
         """Connect two copies that reach each other, unless DRBD would refuse that."""
         one, other = self.copies[first], self.copies[second]
-        if one.two_primaries != other.two_primaries or (one.discards and other.discards):
+        has_random_secret = self.is_version_9 and any(copy.fencing and copy.two_primaries for copy in (one, other))
+        if has_random_secret or one.two_primaries != other.two_primaries or (one.discards and other.discards):
             self._give_up(first, second)
             return
         if self._turns_away(first, second) or self._turns_away(second, first):

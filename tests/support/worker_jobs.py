@@ -15,6 +15,7 @@ import msgspec
 
 from girginosvm.core.backup.jobs import Job, ReportProgress
 from girginosvm.core.errors import Conflict, HostError
+from girginosvm.core.system.scratch import scratch_directory
 from girginosvm.core.texts.phrases import phrase
 
 
@@ -72,6 +73,19 @@ class Serve(Job[Processes], frozen=True):
             wait_until_cancelled()
         finally:
             Path(self.cleaned).touch()
+
+
+class KeepFiles(Job[tuple[int, str]], frozen=True):
+    """Writes a temporary file, and returns its process id and the directory. Ignores its cancellation."""
+
+    function = "run"
+
+    def run(self, progress: ReportProgress) -> Iterator[tuple[int, str]]:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        with scratch_directory("test") as directory:
+            Path(directory, "part").write_bytes(b"of a disk")
+            yield os.getpid(), directory
+            wait_until_cancelled()
 
 
 class Work(Job[None], frozen=True):

@@ -12,7 +12,6 @@ import re
 import shutil
 import signal
 import subprocess
-import tempfile
 import threading
 from collections.abc import Callable, Collection
 from contextlib import suppress
@@ -23,6 +22,7 @@ from girginosvm.backup.restic.repository import Repository
 from girginosvm.core.backup.destinations import Store
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.platform import host_names
+from girginosvm.core.system.scratch import scratch_directory
 from girginosvm.core.texts.phrases import phrase
 
 _MAX_UNUSED: Final = "20%"  # with its default of 5%, restic rewrites several times as much as it frees
@@ -92,7 +92,7 @@ class _Restic:
         self._share = 0.0
         environment = store.restic_environment() | {"RESTIC_PASSWORD": password, "RESTIC_PROGRESS_FPS": "1"}
         program = _find_restic()
-        self._directory = tempfile.TemporaryDirectory(prefix="girginosvm-restic-", dir="/var/tmp")
+        self._directory = scratch_directory("restic")
         self._process = subprocess.Popen(
             [program, "--no-cache", *arguments],
             env=environment | {"PATH": os.environ.get("PATH", os.defpath), "TMPDIR": self._directory.name},

@@ -1,7 +1,7 @@
 """``girginosvm worker``: runs the job that arrives on the socket of its standard input.
 
 It consists of two processes. The job runs in the second. The first only waits for the end of the job or of the
-connection, so that it can end all programs of a job that hangs or was killed.
+connection, so that it can end all programs of a job that hangs or was killed, and delete its temporary files.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import time
 from typing import Final
 
 from girginosvm.core.system.child_process import adopt_orphans, descendants, exit_with_parent
+from girginosvm.core.system.scratch import remove_scratch_directories
 from girginosvm.daemon.worker import protocol
 from girginosvm.daemon.worker.job_process import run_job
 
@@ -51,6 +52,7 @@ def main(words: list[str]) -> int:
     os.close(job_is_running)
     status = _wait_for_job(job, job_has_ended, connection)
     _end_programs()
+    remove_scratch_directories()
     with contextlib.suppress(OSError):
         connection.send(protocol.frame(protocol.Ended(status)), socket.MSG_DONTWAIT)
     return 0

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import tempfile
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ from typing import Final
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.sources import is_rbd
+from girginosvm.core.system.scratch import scratch_directory
 from girginosvm.hypervisor.process import ProcessResult
 from girginosvm.hypervisor.sandbox import SANDBOX_ID
 from girginosvm.hypervisor.storage import qemu_nbd
@@ -34,7 +34,7 @@ def share(path: Path, mode: int) -> None:
 @contextlib.contextmanager
 def shared_directory() -> Iterator[Path]:
     """Yield a directory that sandboxed programs can enter. Its path is short enough for sockets."""
-    with tempfile.TemporaryDirectory(prefix="girginosvm-import-", dir="/var/tmp", ignore_cleanup_errors=True) as name:
+    with scratch_directory("import") as name:
         share(Path(name), 0o750)
         yield Path(name)
 

@@ -6,7 +6,6 @@ import contextlib
 import os
 import signal
 import socket
-import tempfile
 from collections.abc import Iterator
 from concurrent import futures
 from pathlib import Path
@@ -24,6 +23,7 @@ from girginosvm.core.backup.guest_files import LENGTH, Answer, Failed, Question,
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.system.child_process import descendants
+from girginosvm.core.system.scratch import scratch_directory
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.backup.nbd_server import NbdServer, Readable, UnreadableRange
 
@@ -56,7 +56,7 @@ def serve(job: ServeGuestFiles, progress: ReportProgress) -> Iterator[None]:
     os.umask(0o077)
     with (
         open_destination(job.repository.destination, retry_s=_RETRY_S) as destination,
-        tempfile.TemporaryDirectory(prefix="girginosvm-files-", dir="/var/tmp", ignore_cleanup_errors=True) as scratch,
+        scratch_directory("files") as scratch,
         contextlib.ExitStack() as opened,
     ):
         repository = Repository.open(destination.repository(job.repository.path), job.repository.password)

@@ -20,7 +20,7 @@ from girginosvm.core.errors import Conflict, HostError, InternalError
 from girginosvm.core.system.child_process import own_command
 from girginosvm.daemon.worker.client import ProcessWorkers
 from tests.support.stand_in_workers import StandInWorkers
-from tests.support.worker_jobs import Echo, Fail, Processes, RunScript, Serve, Work
+from tests.support.worker_jobs import Echo, Fail, KeepFiles, Processes, RunScript, Serve, Work
 
 SECRET = "planted-secret-4711"
 
@@ -137,6 +137,14 @@ async def test_a_killed_worker_fails_and_leaves_nothing(workers: Workers, tmp_pa
         with pytest.raises(HostError, match=message):
             await served.wait()
     await until(lambda: not living(served.ready))
+
+
+async def test_the_files_of_a_killed_job_are_deleted_and_those_of_another_job_stay(workers: Workers):
+    async with workers.serve(KeepFiles()) as other:
+        async with workers.serve(KeepFiles()) as killed:
+            os.kill(killed.ready[0], signal.SIGKILL)
+        assert [await asyncio.to_thread(os.path.isdir, job.ready[1]) for job in (killed, other)] == [False, True]
+        os.kill(other.ready[0], signal.SIGKILL)
 
 
 AGENT = """

@@ -3320,6 +3320,7 @@ export default {
   "this node may not mount {export}; add its address to the clients of the export": "bu düğümün {export} paylaşımını bağlama izni yok; adresini paylaşımın istemci listesine ekleyin",
   "VMs run with {acceleration}": "sanal makineler {acceleration} ile çalışıyor",
   "SELinux is {mode}; its denials matter only if another step has failed": "{mode} durumunda; engellemeleri yalnızca başka bir adım başarısız olduysa önemlidir",
+  "neither SELinux nor AppArmor is on": "SELinux da AppArmor da etkin değil",
   "SELinux is {mode}, and has denied nothing": "{mode} durumunda ve hiçbir şeyi engellemedi",
   "this host uses AppArmor instead of SELinux; its denials matter only if another step has failed": "bu sunucu SELinux yerine AppArmor kullanıyor; engellemeleri yalnızca başka bir adım başarısız olduysa önemlidir",
   "this host uses AppArmor instead of SELinux, and AppArmor has denied nothing": "bu sunucu SELinux yerine AppArmor kullanıyor ve AppArmor hiçbir şeyi engellemedi",

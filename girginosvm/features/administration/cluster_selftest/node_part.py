@@ -94,6 +94,8 @@ class NodePart:
             )
         if found.mode == APPARMOR:
             return phrase("this host uses AppArmor instead of SELinux, and AppArmor has denied nothing")
+        if found.mode == "disabled":
+            return phrase("neither SELinux nor AppArmor is on")
         if found.texts:
             return phrase("SELinux is {mode}; its denials matter only if another step has failed", mode=found.mode)
         return phrase("SELinux is {mode}, and has denied nothing", mode=found.mode)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any, Final
 from xml.etree import ElementTree as ET
@@ -28,9 +29,16 @@ def monitor_if_known(domain: Any, command: str, **arguments: object) -> None:
         _result(command, answer)
 
 
+def encode_request(command: str, arguments: dict[str, object]) -> str:
+    """Return a command for QEMU or a guest agent as JSON in ASCII.
+
+    libvirt parses the command first. With json-c 0.18, it refuses each other character that is not escaped.
+    """
+    return json.dumps({"execute": command, "arguments": arguments}, ensure_ascii=True)
+
+
 def _ask(domain: Any, command: str, arguments: dict[str, object]) -> Any:
-    request = msgspec.json.encode({"execute": command, "arguments": arguments}).decode()
-    return msgspec.json.decode(libvirt_qemu.qemuMonitorCommand(domain, request, 0))
+    return msgspec.json.decode(libvirt_qemu.qemuMonitorCommand(domain, encode_request(command, arguments), 0))
 
 
 def _result(command: str, answer: Any) -> Any:

@@ -37,8 +37,8 @@ def run(node, *command, options=("--timeout", "2m")):
 
 
 def test_program_gets_its_arguments_as_text_and_returns_both_streams_and_its_code(node):
-    result = run(node, "sh", "-c", 'printf "[%s]" "$@"; echo failed >&2; exit 3', "sh", "$(id) *", "", "ğ")
-    assert (result["exit_code"], result["stdout"], result["stderr"]) == (3, "[$(id) *][][ğ]", "failed\n")
+    result = run(node, "sh", "-c", 'printf "[%s]" "$@"; echo failed >&2; exit 3', "sh", "$(id) *", "", "ğ🙂")
+    assert (result["exit_code"], result["stdout"], result["stderr"]) == (3, "[$(id) *][][ğ🙂]", "failed\n")
     assert run(node, "absent")["exit_code"] == 127
     assert run(node, "sh", "-c", "kill -9 $$")["exit_code"] == 137
 

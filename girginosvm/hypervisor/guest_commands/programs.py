@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.guests.programs import MAX_OUTPUT_BYTES, EndedProgram
+from girginosvm.hypervisor.qemu_monitor import encode_request
 
 _MAX_ERROR_LENGTH: Final = 500
 # The guest agent collects up to 16 MiB of each stream. After an answer of that size, libvirt asks the agent nothing
@@ -73,8 +74,7 @@ def read_result(domain: Any, pid: int, *, timeout_s: int) -> EndedProgram | None
 
 
 def _ask[T](domain: Any, name: str, arguments: dict[str, Any], kind: type[T], timeout_s: int) -> T:
-    request = msgspec.json.encode({"execute": name, "arguments": arguments}).decode()
-    answer = libvirt_qemu.qemuAgentCommand(domain, request, timeout_s, 0)
+    answer = libvirt_qemu.qemuAgentCommand(domain, encode_request(name, arguments), timeout_s, 0)
     try:
         return msgspec.json.decode(msgspec.json.decode(answer, type=dict[str, msgspec.Raw])["return"], type=kind)
     except (msgspec.MsgspecError, KeyError) as error:

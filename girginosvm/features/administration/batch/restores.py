@@ -29,7 +29,7 @@ from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan
 from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan
 from girginosvm.features.backup.vm_restore.request import Remark, as_remarks
 from girginosvm.features.backup.vm_summary.restores import summary_of_restore
-from girginosvm.features.cluster.chore.runner import Chore, Findings
+from girginosvm.features.cluster.chore.runner import Chore, Findings, LookAgain
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.network.network.leases import former
@@ -381,12 +381,12 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
 
 
 def _due_parts(reader: Reader, node: str, now_ms: int) -> Findings:
-    """Each entry changes the row of its batch, which starts the next round."""
+    """Each entry changes the row of its batch, which starts the next round.
+
+    A batch that waits for a deletion asks again after a second. A watch of the table ``vm`` would start a round on
+    each node for each change of any VM."""
     for batch, position in reader.mapping("SELECT batch, position FROM batch_restore ORDER BY batch").items():
-        if not _waits(reader, batch, position):
-            yield ContinueRestores(batch=batch, node=node)
+        yield LookAgain(1000) if _waits(reader, batch, position) else ContinueRestores(batch=batch, node=node)
 
 
-NEXT_PARTS: Final = Chore(
-    "batch-restores", on="cluster", tables=("batch_restore", "vm", "node_away"), every_s=60, due=_due_parts
-)
+NEXT_PARTS: Final = Chore("batch-restores", on="cluster", tables=("batch_restore",), every_s=60, due=_due_parts)

@@ -63,7 +63,7 @@ def test_failed_creation_names_the_nodes_and_the_cause_and_changes_nothing():
             with servers(run) as fake:
                 setattr(fake, fault, before)
         await run.do("cut_storage", node="h2", seconds=0)
-        assert "its trial on h2: " in (await refusal(create_pool(run, "ceph"))).detail
+        assert "its test on h2: " in (await refusal(create_pool(run, "ceph"))).detail
         await assert_nothing_left(run)
         assert (await refusal(ask(run, "TryPool", step="x"))).code == "peer-unknown"
 

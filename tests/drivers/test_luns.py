@@ -66,17 +66,18 @@ async def test_new_lun_is_empty_on_both_hosts_and_has_no_reservation(hosts):
     await hosts.a.remove_gate("3600000000000000000000000000000ff")
 
 
-async def test_fenced_host_reads_but_cannot_write_until_it_registers(hosts):
+@pytest.mark.parametrize("aborts", [True, False])
+async def test_fenced_host_reads_but_cannot_write_until_it_registers(hosts, aborts):
     a, b, wwid = hosts.a, hosts.b, hosts.wwid
     await hosts.create_pool()
     await hosts.add_volume(hosts.disk)
     assert hosts.write(hosts.disk, "before")
     assert await b.read_reservation(wwid) == LunReservation(type=7, keys=(A, A, B, B))
 
-    assert await b.preempt(wwid, B, A)
+    assert await b.preempt(wwid, B, A, aborts=aborts)
     await b.reset(wwid)
-    assert not await b.preempt(wwid, B, A), "the key is gone"
-    assert not await a.preempt(wwid, A, B), "its own key is gone"
+    assert not await b.preempt(wwid, B, A, aborts=aborts), "the key is gone"
+    assert not await a.preempt(wwid, A, B, aborts=aborts), "its own key is gone"
     assert await a.read_reservation(wwid) == LunReservation(type=7, keys=(B, B))
     assert (await results(a, wwid), await results(b, wwid)) == (["refused"] * 2, ["written"] * 2)
     assert not hosts.write(hosts.disk, "fenced")

@@ -16,7 +16,7 @@ SLOW_WRITE_MS = 12_000
 def test_old_guest_never_writes_after_a_takeover_although_the_array_holds_its_slow_write() -> None:
     with LunCluster() as cluster:
         array = cluster.array
-        # LIO lets PREEMPT AND ABORT wait for the writes of the host that has made the reservation, and of no other.
+        # LIO would let PREEMPT AND ABORT wait for the writes of the host that has made the reservation.
         holder = array.reserving_initiator()
         old = next(name for name, node in cluster.nodes.items() if node.kernel.initiator != holder)
         vm = SharedVm(cluster, node=old)

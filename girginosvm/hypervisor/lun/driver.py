@@ -112,10 +112,10 @@ class HostLuns:
         """See ``Luns``."""
         await self._lun(wwid).work.wait_for_lock()
 
-    async def preempt(self, wwid: str, own_key: str, key: str) -> bool:
+    async def preempt(self, wwid: str, own_key: str, key: str, *, aborts: bool = True) -> bool:
         """See ``Luns``."""
         lun = self._lun(wwid)
-        return await lun.work.attempt(lun.reservations.preempt(own_key, key))
+        return await lun.work.attempt(lun.reservations.preempt(own_key, key, aborts=aborts))
 
     async def reset(self, wwid: str) -> None:
         """See ``Luns``."""

@@ -37,8 +37,10 @@ class Luns(Protocol):
 
         It also waits for those of an earlier agent and of calls that have ended, without a time limit."""
 
-    async def preempt(self, wwid: str, own_key: str, key: str) -> bool:
-        """Send PREEMPT AND ABORT for ``key``. Returns False after a conflict: one of the two keys is not registered."""
+    async def preempt(self, wwid: str, own_key: str, key: str, *, aborts: bool = True) -> bool:
+        """Send PREEMPT AND ABORT for ``key``, or without ``aborts`` only PREEMPT.
+
+        Returns False after a conflict: one of the two keys is not registered."""
 
     async def reset(self, wwid: str) -> None:
         """Reset the LUN. That returns when the array has ended all writes that it had begun."""

@@ -72,9 +72,9 @@ class Reservations:
         self._last_path = registered[0]
         await self._change("RESERVE", key, lock=lock)
 
-    async def preempt(self, own_key: str, key: str) -> bool:
+    async def preempt(self, own_key: str, key: str, *, aborts: bool) -> bool:
         """Remove a key. Returns False after a conflict."""
-        return await self._change("PREEMPT AND ABORT", own_key, key)
+        return await self._change("PREEMPT AND ABORT" if aborts else "PREEMPT", own_key, key)
 
     async def clear(self, own_key: str, lock: int) -> None:
         """Remove the reservation and all keys, unless there are none."""

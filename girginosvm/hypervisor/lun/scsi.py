@@ -26,6 +26,7 @@ Command = Literal[
     "MODE SENSE(6)",
     "REGISTER",
     "RESERVE",
+    "PREEMPT",
     "PREEMPT AND ABORT",
     "CLEAR",
     "LOGICAL UNIT RESET",
@@ -51,6 +52,7 @@ _COMMAND_LINES: Final[dict[Command, tuple[str, ...]]] = {
     "MODE SENSE(6)": (*_CONTROL_PAGE, "--six"),
     "REGISTER": (*_OUT, "--register-ignore", "--param-sark={key}", "--param-aptpl"),
     "RESERVE": (*_OUT, "--reserve", "--param-rk={key}", _TYPE),
+    "PREEMPT": (*_OUT, "--preempt", "--param-rk={key}", "--param-sark={victim}", _TYPE),
     "PREEMPT AND ABORT": (*_OUT, "--preempt-abort", "--param-rk={key}", "--param-sark={victim}", _TYPE),
     "CLEAR": (*_OUT, "--clear", "--param-rk={key}"),
     # Without --no-esc, a failure would go on to reset the target and the adapter, with all their other LUNs.

@@ -75,8 +75,8 @@ def new_key_for_each_registration(monkeypatch):
         newest[key] = f"0x{next(numbers):016x}"
         await register(luns, wwid, newest[key])
 
-    async def preempt_newest(luns, wwid, own_key, key):
-        return await preempt(luns, wwid, newest[own_key], newest.get(key, key))
+    async def preempt_newest(luns, wwid, own_key, key, **options):
+        return await preempt(luns, wwid, newest[own_key], newest.get(key, key), **options)
 
     async def read_newest(luns, wwid):
         found, known = await read(luns, wwid), {sent: key for key, sent in newest.items()}

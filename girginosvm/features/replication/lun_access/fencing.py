@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Collection, Sequence
+from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.lun import RESERVATION_TYPE, LunReservation
@@ -15,10 +16,16 @@ from girginosvm.features.replication.shared_disks.node_keys import NodeKey, node
 from girginosvm.features.storage.shared_pool.records import SharedPool
 from girginosvm.state.reader import Reader
 
+_LINUX_TARGET: Final = "36001405"  # the beginning of the WWIDs that LIO gives its LUNs
 
-async def preempt(access: LunAccess, own_key: str, keys: Collection[str]) -> bool:
-    """Remove these keys. Returns whether this node's own commands have removed all of them."""
-    return all([await access.luns.preempt(access.wwid, own_key, key) for key in sorted(keys)])
+
+async def preempt(access: LunAccess, own_key: str, keys: Collection[str], *, trust_abort: bool) -> bool:
+    """Remove these keys. Returns whether this node's own commands have removed all of them.
+
+    Linux's target can hang until its reboot if PREEMPT AND ABORT waits for a write of a host without power. Its reset
+    waits for the same writes, and has no such fault."""
+    aborts = trust_abort or not access.wwid.startswith(_LINUX_TARGET)
+    return all([await access.luns.preempt(access.wwid, own_key, key, aborts=aborts) for key in sorted(keys)])
 
 
 async def reset(access: LunAccess) -> None:
@@ -47,7 +54,7 @@ async def read_back(access: LunAccess, own_key: str, keys: Collection[str]) -> L
 
 async def fence_keys(access: LunAccess, own_key: str, keys: Collection[str], *, trust_abort: bool) -> None:
     """Return when no host with one of these keys writes to the LUN any more. Raises HostError."""
-    has_removed = await preempt(access, own_key, keys)
+    has_removed = await preempt(access, own_key, keys, trust_abort=trust_abort)
     if not has_removed:
         await read_back(access, own_key, ())  # a node that is fenced itself must not disturb the others
     if not (has_removed and trust_abort):  # even if the key was gone: whoever has removed it may not have waited

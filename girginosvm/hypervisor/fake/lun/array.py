@@ -195,9 +195,8 @@ class FakeLun(msgspec.Struct, kw_only=True, omit_defaults=True):
             if not any(self.reservations.preempt(host.nexus(port), request.own_key, request.key) for port in ports):
                 request.result = "refused"
             else:
-                self._abort(
-                    request, [number for number, key in keys.items() if key == request.key and self.abort_waits]
-                )
+                waits = request.aborts and self.abort_waits
+                self._abort(request, [number for number, key in keys.items() if key == request.key and waits])
 
     def _writes_in_array(self) -> list[int]:
         return [

@@ -100,12 +100,11 @@ class FakeLuns:
         while any(each.kind in _LOCKED for each in self.link.read(wwid).pending(self.link.address)):  # noqa: ASYNC110 - another process may change the file
             await asyncio.sleep(POLL_S)
 
-    async def preempt(self, wwid: str, own_key: str, key: str) -> bool:
+    async def preempt(self, wwid: str, own_key: str, key: str, *, aborts: bool = True) -> bool:
         """See ``Luns``."""
-        _require_abilities((await self._ask("preempt", wwid))[0], "abort")
-        return (
-            await self._run(wwid, Request(kind="preempt", host=self.link.address, own_key=own_key, key=key)) == "done"
-        )
+        _require_abilities((await self._ask("preempt", wwid))[0], "abort" if aborts else "reservations")
+        request = Request(kind="preempt", host=self.link.address, own_key=own_key, key=key, aborts=aborts)
+        return await self._run(wwid, request) == "done"
 
     async def reset(self, wwid: str) -> None:
         """See ``Luns``."""

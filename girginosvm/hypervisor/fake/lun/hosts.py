@@ -80,6 +80,7 @@ class Request(msgspec.Struct, kw_only=True, omit_defaults=True):
     group: Group | None = None
     key: str = ""
     own_key: str = ""
+    aborts: bool = False  # PREEMPT AND ABORT, and not PREEMPT alone
     awaits: list[int] = []  # the writes for which a command waits in the array
 
     @property

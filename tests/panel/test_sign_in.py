@@ -222,4 +222,4 @@ def test_user_signs_in_through_openid_connect_and_returns_to_the_page(visit, ori
         page.keyboard.press("Enter")
         expect(page.locator(".facts").first).to_contain_text("lin@sso")
     expect(page).to_have_url(f"{origin}/#/settings")
-    expect(page.locator("main")).to_contain_text("The identity provider sso decides")
+    expect(page.locator("main")).to_contain_text("The identity provider sso manages the second factor")

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.web
 
 # Words that nearly every English sentence has, and that are neither Turkish nor a part of a name or an option.
 ENGLISH = re.compile(
+    r"(?<!PREEMPT )"  # the SCSI command PREEMPT AND ABORT has no other name
     r"(?<![\w./=-])(?:the|and|or|of|to|is|are|was|has|have|with|for|from|this|its|cannot|does|failed)(?![\w./=-])",
     re.I,
 )

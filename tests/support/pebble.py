@@ -87,6 +87,7 @@ class Pebble:
     def root(self) -> str:
         """Return the root certificate (PEM) of the CA, which is a new one after each start."""
         context = ssl.create_default_context(cafile=str(self.api_ca))
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # this CA lacks a key usage, like many that users have
         url = f"https://localhost:{self._management_port}/roots/0"
         with urllib.request.urlopen(url, context=context, timeout=5) as response:
             return str(response.read().decode())

@@ -43,14 +43,16 @@ def write_read_and_delete(spec: DestinationSpec, top: str) -> None:
 
 
 @pytest.mark.usefixtures("rclone")
-@pytest.mark.parametrize("kind", ["ftp", "sftp", "webdav", "s3"])
+@pytest.mark.parametrize("kind", ["ftp", "sftp", "webdav-open", "s3"])
 def test_three_jobs_with_four_threads_each_share_two_connections(kind: str, tmp_path: Path, monkeypatch):
+    """With HTTP, only busy connections count. A request that waits for a new connection takes any that becomes free,
+    and rclone keeps the new one as well."""
     monkeypatch.setattr(connections, "TURN_S", 1)
     with run_server(kind) as server, contextlib.closing(CountingRelay(server.port)) as relay:
         spec = server.spec(**server.behind(relay.port), connections=2, connections_directory=str(tmp_path))
         with ThreadPoolExecutor(3) as jobs:
             list(jobs.map(lambda top: write_read_and_delete(spec, top), "abc"))
-        assert relay.peak == 2
+        assert (relay.peak if kind in ("ftp", "sftp") else relay.peak_waiting) == 2
 
 
 def test_restic_prunes_and_checks_with_one_connection_while_another_job_has_turns(tmp_path: Path, monkeypatch):

@@ -125,7 +125,8 @@ def small_debian(folder: Path) -> TargetDisk:
     texts = {
         "etc/debian_version": "13.0\n",
         "etc/os-release": 'ID=debian\nVERSION_ID="13"\nPRETTY_NAME="Debian 13"\n',
-        "etc/fstab": "/dev/sda / ext4 defaults 0 0\n/dev/sdb /srv ext4 defaults 0 0\n",
+        # libguestfs 1.54 takes a name like /dev/sda for that of its own kernel, which sometimes swaps the disks.
+        "etc/fstab": "LABEL=root / ext4 defaults 0 0\n/dev/sdb /srv ext4 defaults 0 0\n",
         "etc/initramfs-tools/modules": "",
         "boot/grub/menu.lst": f"default 0\ntitle Debian\n\tkernel {kernel[0]} root=/dev/sda\n",
         f"boot/initrd.img-{version}": "old",
@@ -141,7 +142,7 @@ def small_debian(folder: Path) -> TargetDisk:
         (root / name).chmod(0o755)
     for name in ("dev", "proc", "sys", "tmp", "srv", "etc/modprobe.d"):
         (root / name).mkdir()
-    subprocess.run(["mke2fs", "-q", "-t", "ext4", "-d", root, folder / "disk", "512M"], check=True)
+    subprocess.run(["mke2fs", "-q", "-t", "ext4", "-L", "root", "-d", root, folder / "disk", "512M"], check=True)
     return TargetDisk(str(folder / "disk"), "raw")
 
 
@@ -160,4 +161,4 @@ async def test_real_virt_v2v_prepares_a_guest_for_virtio(tmp_path: Path) -> None
     disk = small_debian(tmp_path)
     assert await install(disk, data_disk(tmp_path)) == DriverResult(has_virtio_disk=True, has_virtio_nic=True)
     assert "virtio_blk" in file_in(disk, "/etc/initramfs-tools/modules")
-    assert re.findall(r"/dev/\w+", file_in(disk, "/etc/fstab")) == ["/dev/vda", "/dev/vdb"]
+    assert re.findall(r"/dev/\w+", file_in(disk, "/etc/fstab")) == ["/dev/vdb"]

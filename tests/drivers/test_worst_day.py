@@ -226,12 +226,16 @@ def test_each_vm_returns_with_its_last_record_its_addresses_and_its_settings(
                 f"girginosvm cluster backup restore --yes {second.root}/var/backups/{archive} --key-file "
                 f"{away.home}/recovery.key"
             )
-            away.follow("After an intrusion", 2, TIME=time)
         else:
             archive = newest_archive(away.run("girginosvm cluster backup list --destination s3-prod"), before=time)
             away.follow("3.", ARCHIVE=archive)
         away.follow("4.", 1, NODE="n1")
-        away.follow("5.")
+        if kind == "minio":
+            with pytest.raises(AssertionError, match="vm-backup-missing"):  # the manual says to continue anyway
+                away.follow("5.")
+            away.follow("After an intrusion", 2, TIME=time)
+        else:
+            away.follow("5.")
         away.follow("After an intrusion", 3, TIME=time)
         away.follow("7.", 0)
 

@@ -1,7 +1,7 @@
 """Decides whether this node may start its VMs, also while it has no leader.
 
 Without high availability a VM belongs to its node, and no other node starts it. Three things end that: ``vm recover``,
-``membership remove --lost``, and a recovery of the cluster without this node. The VM may then run elsewhere, and must
+``cluster remove --lost``, and a recovery of the cluster without this node. The VM may then run elsewhere, and must
 not run here, too. With a leader, the node's own database tells, once it has every change. Without one, the node asks
 the other members.
 """

@@ -22,7 +22,7 @@ def run_boot(host, boot):
 
 def test_host_has_its_old_or_its_new_network_after_each_rollback_and_power_failure():
     """Fails if a function of ``bond_host.py`` does not find the network that it expects."""
-    boots = (bond_host.first_boot, bond_host.second_boot, bond_host.third_boot, bond_host.fourth_boot)
+    boots = [getattr(bond_host, f"{which}_boot") for which in ("first", "second", "third", "fourth", "fifth")]
     with KernelHosts(1) as lab:
         (host,) = lab.hosts
         for boot in boots:

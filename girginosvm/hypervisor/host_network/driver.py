@@ -217,13 +217,23 @@ async def _start(profiles: Mapping[str, Profile], controllers: Mapping[str, str]
 
 
 async def _write_to_disk(unfinished: Unfinished) -> None:
-    """A device that gets addresses is written before the one that loses them, so that each boot finds them."""
-    for profile in unfinished.after.values():
-        await manager.write_profile(profile, to_disk=True)
-    for name in unfinished.change.deleted:
-        if (former := unfinished.before[name].profile) and await manager.find_profile(uuid_of(former)):
-            await manager.write_profile(without_autoconnect(former), to_disk=True)
-            await manager.delete_profile(uuid_of(former))
+    """A device that gets addresses is written before the one that loses them, so that each boot finds them.
+
+    Meanwhile, a bond or bridge that is new or deleted starts only with one of its ports. Without a port, it would take
+    the routes from the card that has the same address."""
+    formers = {name: former.profile for name, former in unfinished.before.items() if former.profile}
+    new_controllers = {spec.controller for spec in unfinished.change.devices} - formers.keys()
+    deleted = [formers[name] for name in unfinished.change.deleted if name in formers]
+    deleted = [profile for profile in deleted if await manager.find_profile(uuid_of(profile))]
+    for profile in deleted:
+        await manager.write_profile(without_autoconnect(profile), to_disk=True)
+    for name, profile in unfinished.after.items():
+        await manager.write_profile(without_autoconnect(profile) if name in new_controllers else profile, to_disk=True)
+    for name, profile in unfinished.after.items():
+        if name in new_controllers:
+            await manager.write_profile(profile, to_disk=True)
+    for profile in deleted:
+        await manager.delete_profile(uuid_of(profile))
 
 
 async def _start_old_state(unfinished: Unfinished, profiles: Mapping[str, Profile]) -> None:

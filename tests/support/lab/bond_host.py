@@ -91,6 +91,19 @@ async def let_checkpoint_expire():
     await network_manager.extend_checkpoint(path, 1)
 
 
+async def end_after_profiles(count, work):
+    write_profile, written = network_manager.write_profile, []
+
+    async def write_and_end(profile, *, to_disk):
+        written.append(await write_profile(profile, to_disk=to_disk))
+        if len(written) == count:
+            os._exit(0)
+
+    network_manager.write_profile = write_and_end
+    await work()
+    raise AssertionError(f"only {len(written)} profiles were written")
+
+
 async def first_boot():
     """NetworkManager rolls a new bond back. The power fails during the second attempt."""
     await create_vlan()
@@ -110,20 +123,18 @@ async def second_boot():
     await expect("p1")
     assert await DRIVER.settle() == "undone"
     await begin("bond0", bond=CARDS)
-    write_profile = network_manager.write_profile
-
-    async def write_and_end(profile, *, to_disk):
-        await write_profile(profile, to_disk=to_disk)
-        os._exit(0)
-
-    network_manager.write_profile = write_and_end
-    await DRIVER.save()
-    raise AssertionError("no profile was written")
+    await end_after_profiles(1, DRIVER.save)
 
 
 async def third_boot():
+    """The bond does not start without a port. The power fails when the first port has been saved, too."""
+    await expect("p1")
+    await end_after_profiles(2, DRIVER.settle)
+
+
+async def fourth_boot():
     """The saving is completed. A VLAN outlasts rollbacks of the bond without any repair. A bridge is saved."""
-    assert (await DRIVER.ping(ROUTER)).largest_bytes == 1500
+    await expect("bond0", bond0=("p1",))
     assert await DRIVER.settle() == "saved"
     await expect("bond0", bond0=CARDS)
     await create_vlan()
@@ -139,7 +150,7 @@ async def third_boot():
     await DRIVER.save()
 
 
-async def fourth_boot():
+async def fifth_boot():
     """The new network is there without the agent. The bond gets LACP, loses a cable, and is deleted."""
     await expect("br0", mtu=9000, bond0=CARDS, br0=("bond0",))
     await begin("bond0", mode="802.3ad")

@@ -63,8 +63,13 @@ def test_frozen_vm_is_named_without_a_quorum_and_the_loss_is_an_event_afterwards
     seen = event["text_said"]["values"]
     assert (event["text_said"]["code"], seen["name"]) == ("event.cluster.quorum-lost", "n1")
     assert parse_time_ms(seen["since"]) <= parse_time_ms(frozen["frozen_since"]) < parse_time_ms(seen["until"])
-    with link.edit() as resource:
-        assert not any(copy.suspended for copy in resource.copies.values())
+
+    def has_resumed() -> bool:
+        with link.edit() as resource:
+            return not any(copy.suspended for copy in resource.copies.values())
+
+    # The writes resume one entry of the log after the quorum has returned, and while the standby node is still away.
+    first.wait_until(has_resumed, "the end of the suspension")
     second.resume()
     for node in (first, second):
         node.stop()

@@ -20,6 +20,7 @@ from girginosvm.hypervisor.host_network.journal import FormerDevice, Journal, Un
 from girginosvm.hypervisor.host_network.profiles import (
     Profile,
     essentials,
+    has_autoconnect,
     profiles_for,
     static_addresses,
     uuid_of,
@@ -223,16 +224,20 @@ async def _write_to_disk(unfinished: Unfinished) -> None:
     the routes from the card that has the same address."""
     formers = {name: former.profile for name, former in unfinished.before.items() if former.profile}
     new_controllers = {spec.controller for spec in unfinished.change.devices} - formers.keys()
-    deleted = [formers[name] for name in unfinished.change.deleted if name in formers]
-    deleted = [profile for profile in deleted if await manager.find_profile(uuid_of(profile))]
-    for profile in deleted:
-        await manager.write_profile(without_autoconnect(profile), to_disk=True)
+    started_by_ports = {
+        former.controller for former in unfinished.before.values() if former.profile and has_autoconnect(former.profile)
+    }
+    deleted = {name: formers[name] for name in unfinished.change.deleted if name in formers}
+    deleted = {name: profile for name, profile in deleted.items() if await manager.find_profile(uuid_of(profile))}
+    for name in deleted.keys() & started_by_ports:
+        await manager.write_profile(without_autoconnect(deleted[name]), to_disk=True)
     for name, profile in unfinished.after.items():
         await manager.write_profile(without_autoconnect(profile) if name in new_controllers else profile, to_disk=True)
     for name, profile in unfinished.after.items():
         if name in new_controllers:
             await manager.write_profile(profile, to_disk=True)
-    for profile in deleted:
+    for profile in deleted.values():
+        await manager.write_profile(without_autoconnect(profile), to_disk=True)
         await manager.delete_profile(uuid_of(profile))
 
 

@@ -48,6 +48,11 @@ def without_deprecated(profile: Profile) -> Profile:
     return profile
 
 
+def has_autoconnect(profile: Profile) -> bool:
+    """Return whether NetworkManager starts a profile by itself."""
+    return bool(profile["connection"].get("autoconnect", {}).get("data", True))
+
+
 def without_autoconnect(profile: Profile) -> Profile:
     """Return a profile that NetworkManager does not start by itself."""
     return profile | {"connection": profile["connection"] | {"autoconnect": variant("b", value=False)}}

@@ -14,11 +14,20 @@ SLOW_WRITE_MS = 12_000
 
 
 def test_old_guest_never_writes_after_a_takeover_although_the_array_holds_its_slow_write() -> None:
+    check_takeover_during_slow_write(has_reserved=False)
+
+
+@pytest.mark.soak
+def test_fence_also_waits_for_the_slow_write_of_the_host_that_has_reserved_the_lun() -> None:
+    """LIO removes the key of that host in another way."""
+    check_takeover_during_slow_write(has_reserved=True)
+
+
+def check_takeover_during_slow_write(*, has_reserved: bool) -> None:
     with LunCluster() as cluster:
         array = cluster.array
-        # LIO would let PREEMPT AND ABORT wait for the writes of the host that has made the reservation.
         holder = array.reserving_initiator()
-        old = next(name for name, node in cluster.nodes.items() if node.kernel.initiator != holder)
+        old = next(name for name, node in cluster.nodes.items() if (node.kernel.initiator == holder) == has_reserved)
         vm = SharedVm(cluster, node=old)
         standby, offset, keys = vm.wait_until_protected()[1], cluster.record_offset(vm.id), array.keys()
         cluster.failed = old

@@ -14,12 +14,13 @@ SLOW_WRITE_MS = 12_000
 
 
 def test_old_guest_never_writes_after_a_takeover_although_the_array_holds_its_slow_write() -> None:
+    """Fails if a record of the old guest lands after one of the new guest."""
     check_takeover_during_slow_write(has_reserved=False)
 
 
 @pytest.mark.soak
 def test_fence_also_waits_for_the_slow_write_of_the_host_that_has_reserved_the_lun() -> None:
-    """LIO removes the key of that host in another way."""
+    """Fails in the same case. LIO removes the key of the reserving host in another way."""
     check_takeover_during_slow_write(has_reserved=True)
 
 

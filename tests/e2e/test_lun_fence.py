@@ -20,7 +20,7 @@ def test_old_guest_never_writes_after_a_takeover_although_the_array_holds_its_sl
 
 @pytest.mark.soak
 def test_fence_also_waits_for_the_slow_write_of_the_host_that_has_reserved_the_lun() -> None:
-    """Fails in the same case. LIO removes the key of the reserving host in another way."""
+    """Fails if a record of the old guest lands late. LIO removes the key of the reserving host in another way."""
     check_takeover_during_slow_write(has_reserved=True)
 
 

@@ -23,7 +23,7 @@ async def preempt(access: LunAccess, own_key: str, keys: Collection[str], *, tru
     """Remove these keys. Returns whether this node's own commands have removed all of them.
 
     Linux's target can hang until its reboot if PREEMPT AND ABORT waits for a write of a host without power. Its reset
-    waits for the same writes, and has no such fault."""
+    waits for the same writes, and is not known to hang."""
     aborts = trust_abort or not access.wwid.startswith(_LINUX_TARGET)
     return all([await access.luns.preempt(access.wwid, own_key, key, aborts=aborts) for key in sorted(keys)])
 

@@ -58,7 +58,7 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     ] = None
     connections: Annotated[
         Annotated[int, field("", ge=0, le=100)] | None,
-        field("ftp, sftp, s3, webdav: how many connections each node may open to it; 0: no limit."),
+        field("ftp, sftp, s3, webdav: how many connections each node may use at a time; 0: no limit."),
     ] = None
     append_only: Annotated[
         bool | None,

@@ -25,7 +25,7 @@ from girginosvm.daemon.cluster.restored_state import ArchivedCluster
 from girginosvm.daemon.cluster.service import MembershipService, fetch_member_state
 from girginosvm.daemon.raft_process.restore import PLAN_FILE, RestorePlan
 from girginosvm.daemon.secrets import encode_keys
-from girginosvm.features.backup.center_backup.local_files import scratch_directory
+from girginosvm.features.backup.center_backup.local_files import archive_workspace
 from girginosvm.features.backup.center_backup.requests import RestoreCenter
 from girginosvm.features.backup.center_backup.responses import CenterRestore
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
@@ -69,7 +69,7 @@ class RestoreService:
         context, path = self._context, _require_file(request.file)
         keys = await self._keys(request)
         state_swap.check_swappable(context.settings.path())
-        async with scratch_directory(context.settings) as scratch:
+        async with archive_workspace(context.settings) as scratch:
             database = scratch / "state.db"
             archive = await context.workers.run(OpenArchive(path=str(path), keys=keys, database=str(database)))
             cluster = await asyncio.to_thread(

@@ -78,7 +78,7 @@ async def _download_from(
             hint=phrase("choose an archive of the older line, or add --overlapping to use this archive anyway"),
         )
     root = context.settings.root
-    async with local_files.scratch_directory(context.settings) as scratch:
+    async with local_files.archive_workspace(context.settings) as scratch:
         job = archives.DownloadArchive(root=root, scratch=str(scratch), destination=destination, archive=archive)
         size_bytes = await context.workers.run(job)
     context.log.info("backup.downloaded", name=archive.name, destination=destination.name, actor=actor.name)

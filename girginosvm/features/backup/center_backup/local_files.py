@@ -54,7 +54,7 @@ def delete_archive(root: str, name: str) -> None:
 
 
 @contextlib.asynccontextmanager
-async def scratch_directory(settings: Settings) -> AsyncIterator[Path]:
+async def archive_workspace(settings: Settings) -> AsyncIterator[Path]:
     """Yield a private directory on the file system of the database, and delete all that its job leaves behind."""
     try:
         settings.path(_SCRATCH).mkdir(mode=0o700, exist_ok=True)

@@ -19,7 +19,7 @@ async def write_archive(
     """
     key = await ensure_key(context)
     spec = await load_destination(context, destination) if destination else None
-    async with local_files.scratch_directory(context.settings) as scratch:
+    async with local_files.archive_workspace(context.settings) as scratch:
         job = WriteArchive(
             root=context.settings.root,
             scratch=str(scratch),

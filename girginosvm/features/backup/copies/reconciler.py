@@ -16,7 +16,7 @@ from girginosvm.core.backup.vm_jobs import WrittenBackup
 from girginosvm.core.errors import HostError, PreconditionFailed, as_problem
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.center_backup.local_files import scratch_directory
+from girginosvm.features.backup.center_backup.local_files import archive_workspace
 from girginosvm.features.backup.center_backup.records import StoredBackup as StoredArchive
 from girginosvm.features.backup.copies.records import (
     Copy,
@@ -118,7 +118,7 @@ class _Copier:
     async def _copy_archive(self, archive: StoredArchive) -> None:
         context, copy = self._context, self._copy
         await deliver(context, self._begin(backup=archive.id))
-        async with scratch_directory(context.settings) as scratch:
+        async with archive_workspace(context.settings) as scratch:
             job = CopyArchive(
                 source=await load_destination(context, copy.from_destination),
                 target=await load_destination(context, copy.destination),

@@ -9,7 +9,6 @@ import pytest
 from girginosvm.features.ha.failover.commands import CreateReplicas, UnprepareVm
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
 from girginosvm.features.ha.planned_move import failback_reconciler
-from girginosvm.features.ha.planned_move.lost_devices_commands import ReportLostUplinks
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from tests.simulation.failover.planned_moves import RECONCILERS, Shutdown
 from tests.simulation.failover.shared_cluster import SPARE, SharedCluster, simulate
@@ -21,7 +20,8 @@ from tests.support.member_records import FIRST, SECOND
 
 @pytest.fixture
 def planned_moves(monkeypatch):
-    monkeypatch.setattr(SharedCluster, "further_reconcilers", (*SharedCluster.further_reconcilers, *RECONCILERS))
+    each_once = dict.fromkeys((*SharedCluster.further_reconcilers, *RECONCILERS))
+    monkeypatch.setattr(SharedCluster, "further_reconcilers", tuple(each_once))
 
 
 async def promote_beside_a_granting_standby(cluster, vm):
@@ -115,8 +115,7 @@ def test_vm_fails_over_to_the_node_that_has_replaced_a_standby_without_its_uplin
     async def scenario(cluster, vm):
         # A late copy of a request for a lease would look like a sign of life, and rightly delay the failover.
         asyncio.get_running_loop().datagram_delays = lambda: [0.001]
-        bridges = tuple(cluster.engine.reader.column("SELECT bridge FROM network ORDER BY bridge"))
-        cluster.run(ReportLostUplinks(node=SECOND, bridges=bridges), node=SECOND)
+        cluster.second.state.section("lost_uplinks")["eth0"] = True
         await cluster.wait_until(lambda: cluster.standby_of(vm) is cluster.spare and cluster.is_protected(vm), 55)
         cluster.first.lose_power()
         assert await cluster.wait_for_service(vm, cluster.spare) < 30

@@ -29,6 +29,7 @@ from tests.support.lab.namespaces import LabError, Startable, wait_until
 AGENT = Path(__file__).with_name("kernel_agent.py")
 DATA_DISKS = ("/dev/vdb", "/dev/vdc")  # empty at first
 SYSTEM_GIB = 64
+_ACCEPTS_CONNECTIONS = "00010000"  # the flags of a listening socket in /proc/net/unix
 # The console shows the messages of the kernel, and why a start has failed.
 KERNEL_OPTIONS = (
     "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check tsc=reliable nokaslr cryptomgr.notests acpi=off"
@@ -201,12 +202,15 @@ class KernelHost(Startable):
         self._processes.append(process)
 
     def _wait_for_socket(self, name: str) -> None:
-        def exists() -> bool:
+        """Wait until the process that was started last listens. Its socket has a file already before that."""
+
+        def listens() -> bool:
             if any(process.poll() is not None for process in self._processes):
                 raise LabError(f"{self.name} did not start:\n{(self.state / 'qemu.log').read_text()}")
-            return (self.state / name).exists()
+            path = self.state / name
+            return path.exists() and str(path) in _listening_sockets(self._processes[-1].pid)
 
-        wait_until(exists, 30, f"{name} of {self.name}")
+        wait_until(listens, 30, f"{name} of {self.name}")
 
 
 @functools.cache
@@ -214,6 +218,15 @@ def compile_sources(source: Path) -> None:
     """Write the bytecode that is missing in a checkout. An emulated host would need minutes to compile it."""
     for folder in ("girginosvm", "tests/support"):
         compileall.compile_dir(source / folder, quiet=1)
+
+
+def _listening_sockets(pid: int) -> set[str]:
+    """The paths of the Unix sockets that accept connections in the network namespace of a process."""
+    try:
+        rows = [line.split(maxsplit=7) for line in Path(f"/proc/{pid}/net/unix").read_text().splitlines()]
+    except OSError:
+        return set()
+    return {row[7] for row in rows if len(row) == 8 and row[3] == _ACCEPTS_CONNECTIONS}
 
 
 def _children(process: subprocess.Popen[bytes]) -> list[int]:

@@ -161,7 +161,8 @@ def test_forced_stop_during_a_copy_keeps_the_disk_and_deletes_the_copy(lab: Lab,
     lab.do(f"/v1/vms/{vm}/start")
     guest = Guest(lab.cluster.nodes["h1"])
     guest.wait_for_boot()
-    guest.run("dd if=/dev/urandom of=/dev/vdc bs=1M count=80; echo marker >/dev/vdc; sync")
+    # Only a flushed write survives a cut of the power, and `sync` flushes no disk that lacks a file system.
+    guest.run("dd if=/dev/urandom of=/dev/vdc bs=1M count=80; echo marker | dd of=/dev/vdc conv=fsync")
     answer = lab.request(f"/v1/vms/{vm}/migrate", bandwidth_mib_s=1, **place)
     wait_until(lambda: lab.operation(answer).get("progress") is not None, 60, "the copy")
     lab.do(f"/v1/vms/{vm}/stop", force=True)

@@ -276,7 +276,7 @@ def test_revert_with_memory_keeps_the_present_disk_limit(lab: Lab) -> None:
 def test_slow_source_keeps_the_tpm_of_a_deleted_vm_only_with_its_disks(lab: Lab) -> None:
     vm = lab.create("locked", tpm=True, firmware="uefi", memory_mb=128, node="h2")
     node = lab.cluster.nodes["h2"]
-    (agent,) = node.pids("girginosvm", "agent", "--child-of")
+    (agent,) = node.main_pids("girginosvm", "agent", "--child-of")
     answer = lab.request(f"/v1/vms/{vm}/migrate", target="h1")
     while lab.show(vm)["node"] != "h1":
         assert lab.operation(answer)["state"] == "running", lab.operation(answer)

@@ -156,7 +156,7 @@ class Migration:
         self._operation = wait_until(request, TIMEOUT_S, "the migration to start")
 
     def _agent(self, host: LabHost) -> list[int]:
-        return self.cluster.nodes[host.name].pids("girginosvm", "agent", "--child-of")
+        return self.cluster.nodes[host.name].main_pids("girginosvm", "agent", "--child-of")
 
     def _virsh(self, command: str, *options: str) -> str:
         return self.source.run("virsh", command, self._vm, *options, check=False).stdout

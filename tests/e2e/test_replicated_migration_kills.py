@@ -95,7 +95,7 @@ class Migration:
         # Only a guest that has booted has a QEMU that neither was there before nor has waited for a migration.
         (qemu,) = (self.target if has_moved else self.source).host.qemu_pids()
         has_arrived = "-incoming" in self.target.host.command_lines().get(qemu, ())
-        assert may_reboot or has_arrived or qemu in self._source_qemu
+        assert may_reboot or has_arrived or qemu in self._source_qemu, operation
         return has_moved
 
     def watch(self, ended: threading.Event) -> None:

@@ -66,7 +66,7 @@ class Lab:
     @contextlib.contextmanager
     def libvirtd_stopped(self) -> Iterator[None]:
         """Requests are accepted meanwhile, but the work on them cannot begin."""
-        (pid,) = self.node.pids("libvirtd")
+        (pid,) = self.node.main_pids("libvirtd")
         os.kill(pid, signal.SIGSTOP)
         try:
             yield
@@ -75,7 +75,7 @@ class Lab:
 
     def run_with_kill(self, moment: str | Callable[[], object], action: str, **body: object) -> None:
         """Kill the agent at a failpoint, or as soon as a condition is true. The operation must succeed."""
-        (agent,), log = self.node.pids("girginosvm", "agent", "--child-of"), self.host.state / "agent.log"
+        (agent,), log = self.node.main_pids("girginosvm", "agent", "--child-of"), self.host.state / "agent.log"
         attempts = _count_attempts(log)
         if isinstance(moment, str):
             (self.host.root / "fuse").write_text(f"agent/{moment}")

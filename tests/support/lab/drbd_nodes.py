@@ -187,4 +187,4 @@ class SplitNode(DrbdNode):
 
     def agent_pids(self) -> list[int]:
         """The agent's process, as seen from outside of the host."""
-        return LabNode(self.host).pids("tests.support.lab.remote_drbd_release", "agent")
+        return LabNode(self.host).main_pids("tests.support.lab.remote_drbd_release", "agent")

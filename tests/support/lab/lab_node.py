@@ -125,6 +125,14 @@ class LabNode:
         command_lines = self.host.command_lines().items()
         return [pid for pid, command_line in command_lines if all(word in command_line for word in arguments)]
 
+    def main_pids(self, *arguments: str) -> list[int]:
+        """``pids`` without their children, which have the same command line until they run a program of their own."""
+        parents = {}
+        for pid in self.pids(*arguments):
+            with contextlib.suppress(OSError):  # the process has just ended
+                parents[pid] = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+        return [pid for pid, parent in parents.items() if parent not in parents]
+
     def kill_all(self) -> None:
         """Kill all girginosvm processes, also the supervisor. Nothing restarts them before ``start``."""
         for pid in self.pids("-m", self.module):

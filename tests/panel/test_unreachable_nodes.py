@@ -211,7 +211,9 @@ def test_cluster_page_and_top_bar_show_same_status_and_cause(open_page: Any, dae
     for badge in (page.locator(".cluster-page h2 .badge"), page.locator(".top .cluster")):
         expect(badge).to_have_class(re.compile(r"\bfault\b"))
         expect(badge).to_contain_text("Error")
-        expect(badge).to_have_attribute("title", "n3 is unreachable")
+        expect(badge).to_have_attribute(
+            "title", "n3 is unreachable."
+        )  # the sentence of the incident, once it is loaded
 
 
 def test_vms_are_unknown_while_connection_is_lost(open_page: Any, daemon: Any) -> None:

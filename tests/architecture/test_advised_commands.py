@@ -17,10 +17,12 @@ import pytest
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.parsing import command_parser
+from girginosvm.core.texts.command_names import shown_name
 
 ROOT = Path(__file__).parents[2]
 ALL_COMMANDS = (*COMMANDS, *commands.LOCAL_COMMANDS)
-GROUPS = "|".join(sorted({command["name"].split()[0] for command in ALL_COMMANDS}))
+NAMES = [name for command in ALL_COMMANDS for name in (command["name"], shown_name(command["name"]))]
+GROUPS = "|".join(sorted({name.split()[0] for name in NAMES}))
 # These only look like commands.
 OTHER_QUOTES = {"cluster of"}
 # A command follows the name of the program, or stands in backquotes. It ends with its clause.

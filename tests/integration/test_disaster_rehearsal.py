@@ -156,7 +156,8 @@ def test_command_line_shows_the_whole_policy_and_the_way_back_from_a_deletion(
     assert ("--disk-number needs --replace" in wrong, "--disk: " in wrong) == (True, False)
     assert run_cli(node, "vm", "backup", "delete", backup, "--yes").returncode == 0
     assert f"vm backup undelete {backup}" in run_cli(node, "vm", "backup", "restore", backup[:-2]).stderr
-    assert "girginosvm vm backup undelete" in run_cli(node, "vm", "backup", "undelete", backup).stderr
+    assert run_cli(node, "vm", "backup", "undelete", backup).returncode == 0
+    assert newest_backup(node) == backup
 
 
 def test_second_site_tests_the_copies_and_takes_the_vms_over(start_node: StartNode, tmp_path: Path) -> None:

@@ -140,7 +140,7 @@ class KernelCluster(Startable):
         etc.mkdir(parents=True, exist_ok=True)
         (etc / "girginosvm.toml").write_text(f'address = "{SWITCH_ADDRESS}"\nnode_name = "witness"\nwitness = true\n')
         first = self.nodes["h1"]  # the witness applies the same log, so it needs the same sizes of disks
-        python = ("env", *first.variables(), sys.executable)
+        python = ("env", f"PYTHONPATH={self._source}", *first.variables(), sys.executable)
         module = PATIENT_RELEASE if first.has_small_disks else "girginosvm"
         argv = (*python, "-m", module, "agent", "--dev", "--root", str(self._witness_root))
         with (self._witness_root / "log").open("ab") as log:

@@ -43,6 +43,26 @@ async def test_vm_is_recovered_without_a_backup_with_its_writes_snapshots_and_tp
     assert (run.cluster.list("ListDisks"), failed(run)) == ([], [])
 
 
+@pytest.mark.parametrize("pool", ["ceph"])
+@with_shared_vm
+async def test_clone_keeps_its_uefi_variables_and_tpm_when_its_host_fails_at_its_first_start(run, pool):
+    await step(run, "StopVm", vm="db", force=True)
+    await step(run, "ChangeVm", vm="db", firmware="uefi", tpm=True)
+    await step(run, "StartVm", vm="db")
+
+    def states(node, name):
+        host, vm = run.cluster.node(node).host, run.find_vm(name).id
+        return [host.state.section(section)[vm] for section in ("uefi_variables", "tpms")]
+
+    assert await run.do("CloneVm", vm="db", name="copy", start=True) == ""
+    while run.find_vm("copy").id not in run.cluster.node("h1").host.running_vms():  # noqa: ASYNC110 - virtual time
+        await asyncio.sleep(0.01)
+    await run.do("cut_power", node="h1", seconds=8)
+    assert await run.do("RecoverVm", vm="copy", node="h2") == ""
+    await until(run, lambda: run.find_vm("copy").id in run.cluster.node("h2").host.running_vms(), 200)
+    assert states("h2", "copy") == states("h1", "db")
+
+
 @pytest.mark.soak
 @each_pool
 @with_shared_vm

@@ -63,6 +63,7 @@ async def _set_up_firmware(work: TaskContext, task: RestoreTask, files: dict[str
         await firmware.keep_files_of_deleted_vm(work)
     if firmware.has_firmware_state(work.vm):
         await firmware.install_files(work, work.vm, files)
+        await work.steps.report_firmware(work.vm)
 
 
 async def _restore_live(work: TaskContext, task: LiveTask) -> None:

@@ -185,6 +185,7 @@ async def _copy_firmware_state(work: TaskContext, clone: DesiredVm) -> None:
     if clone.firmware == work.vm.firmware == Firmware.UEFI or clone.options.tpm:
         await work.steps.run(clone, plans.Define("it gets the UEFI variables and the TPM of its source"))
         await work.node.host.firmware.copy(work.vm.id, clone.id)
+        await work.steps.report_firmware(clone)
 
 
 async def _load_clone(work: TaskContext, task: CopyDisksTask) -> DesiredVm:

@@ -276,6 +276,11 @@ class StepExecutor:
         if vm.firmware == Firmware.UEFI:
             await uefi.report_last_variables(self._context, vm.id)
 
+    async def report_firmware(self, vm: DesiredVm) -> None:
+        """Try to put the firmware state that a new VM has got into the log, so that it outlasts this host at once."""
+        await uefi.report_last_variables(self._context, vm.id)
+        await tpm.report_last_tpm(self._context, vm.id)  # after a failure, the reconciler tries again
+
     async def _restore_firmware(self, vm: DesiredVm) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.restore_variables(self._context, vm.id)

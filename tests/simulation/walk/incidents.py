@@ -202,7 +202,9 @@ async def attach_failed_copies(run):
         is_alone = not any(each.vm_id == copy.vm_id and each.role == "secondary" for each in copies)
         if copy.role == "replaced" and is_alone and await run.do("PrepareVm", vm=copy.vm):
             await run.do("UnprepareVm", vm=copy.vm)
-        if copy.role == "secondary" and copy.connection == "off" and _was_turned_away(run, copy):
+        # The secondary shows `connecting` if it has tried again after the primary had given up.
+        is_split = any(each.vm_id == copy.vm_id and each.connection == "off" for each in copies)
+        if copy.role == "secondary" and is_split and _was_turned_away(run, copy):
             await _discard(run, copy)
 
 

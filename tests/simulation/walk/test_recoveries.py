@@ -3,6 +3,7 @@ checks the markers of all disks, also of the retained ones, the UEFI variables, 
 
 import asyncio
 import os
+from unittest.mock import patch
 
 import pytest
 
@@ -83,6 +84,33 @@ async def test_vm_keeps_its_identity_and_gets_the_firmware_state_of_its_backup(r
     assert (after.id, interfaces(after), place(run, "db")) == (before.id, interfaces(before), ("h2", "running"))
     assert (content(run, "db"), retained(run)) == (saved.disks["disk0.raw"], sorted(old))
     assert run.cluster.list("ListSnapshots", vm=after.id) == []
+
+
+@pytest.mark.parametrize(
+    ("action", "fields"), [("RebuildVm", {"confirm": True}), ("AddDisk", {"size_gb": 1})], ids=["rebuild", "new disk"]
+)
+def test_returning_host_deletes_the_volume_of_work_that_the_recovery_has_ended(action, fields):
+    @with_destination
+    async def sequence(run):
+        await back_up(run)
+        old, host, is_done = paths(run), run.cluster.node("h1").host, asyncio.Event()
+        ensure = host.volumes.ensure
+
+        async def never_returns(*arguments):
+            await ensure(*arguments)
+            is_done.set()
+            await asyncio.Event().wait()
+
+        with patch.object(host.volumes, "ensure", never_returns):
+            assert await run.do(action, vm="web", **fields) == ""
+            await asyncio.wait_for(is_done.wait(), 30)
+        await fail(run)
+        assert await recover(run) == "done"
+        await run.settle()
+        assert retained(run) == old
+        assert list(run.cluster.node("h1").host.state.section("volumes")) == [host.path(path) for path in old]
+
+    sequence()
 
 
 @with_destination

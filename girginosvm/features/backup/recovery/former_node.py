@@ -32,12 +32,14 @@ from girginosvm.features.vm.vm.service import get_vm, skip_reboots
 from girginosvm.state import removals
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def leave(tx: Tx, vm: Vm, backup_at_ms: int) -> bool:
     """End the work on a VM, and retain its disks. Returns whether it could go back to them."""
     problem = phrase("the VM is being recovered on another node")
     is_incomplete = isinstance(tasks.task_of(tx, vm.id), NewVmTask)  # undoing that would delete the VM
+    _discard_new_volumes(tx, vm)
     tasks.cancel_task(tx, vm.id, "overtaken", problem.text, problem, undoes=not is_incomplete)
     operations.overtake(tx, vm.id, problem.text, problem)
     end_migration_without_node(tx, vm, problem)
@@ -70,6 +72,16 @@ def leave(tx: Tx, vm: Vm, backup_at_ms: int) -> bool:
     )
     tx.execute("INSERT OR REPLACE INTO vm_recovered VALUES (?, ?, ?, ?, ?, ?, ?)", values)
     return is_retained and not is_incomplete
+
+
+@since(level=5)
+def _discard_new_volumes(tx: Tx, vm: Vm) -> None:
+    """Let the failed node delete what the VM's task has created, when that node is back. It cannot undo the task.
+
+    A snapshot that the task has begun needs no further task, since it stays in the retained disks.
+    """
+    if task := tasks.task_of(tx, vm.id):
+        task.clean_up_elsewhere(tx, vm)
 
 
 def record_takeover(tx: Tx, vm: Vm) -> None:

@@ -70,7 +70,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         """Record what the node could not remove after the work, so that it is deleted later or a user can do that."""
 
     def clean_up_elsewhere(self, tx: Tx, vm: Vm) -> Task | None:
-        """See to what the work has left in shared pools when its node has failed. Returns a task for the next node."""
+        """See to the volumes that the work has left when its node has failed. Returns a task for the next node."""
         self.list_leftovers(tx, vm)
         return None
 

@@ -24,14 +24,15 @@ def runs_on(run, node):
 @pytest.mark.soak
 @each_pool
 @with_shared_vm
-async def test_vm_on_ceph_and_nfs_starts_behind_both_fences(run, pool):
-    await step(run, "AddDisk", vm="db", size_gb=1, pool="nfs" if pool == "ceph" else "ceph")
+async def test_vm_on_nfs_and_another_pool_starts_behind_both_fences(run, pool):
+    """The fence of NFS takes longest. A LUN fences the whole host, and so has no client of the guest."""
+    await step(run, "AddDisk", vm="db", size_gb=1, pool="ceph" if pool == "nfs" else "nfs")
     await step(run, "PrepareVm", vm="db", target="h2")
     await step(run, "ArmHa")
     await until(run, lambda: run.cluster.list("ListProtections")[0].state == "protected")
     written = contents(run)
     await run.do("cut_power", node="h1", seconds=25)
-    assert [row["state"] for row in guest_clients(run)] == ["fenced", "fencing"]
+    assert [row["state"] for row in guest_clients(run)] == (["fencing"] if pool == "lun" else ["fenced", "fencing"])
     assert (run.find_vm("db").node, runs_on(run, "h2")) == ("h2", False)
     await until(run, lambda: runs_on(run, "h2"), 200)
     assert contents(run) == written

@@ -136,6 +136,8 @@ class Audit:
 
     def _check(self, event):
         request = self._requests.get(event.actor)
+        if is_wish := event.kind in ("vm.replicas-asked", "vm.protection-ends") and not request:
+            self._wished_vms.add(event.subject_id)
         if event.kind == "vm.brought":
             self._interrupted[event.subject_id] = self._last_request.get(event.subject_id)
         elif request and request.command not in ("RemoveMember", "RecordRecovery", "ResumeImport"):
@@ -165,8 +167,7 @@ class Audit:
             return
         if event.kind == "vm.migration-failed" and "another request for the VM goes first" in event.text:
             return
-        if event.kind in ("vm.replicas-asked", "vm.protection-ends") and not request:
-            self._wished_vms.add(event.subject_id)
+        if is_wish:
             return
         if event.kind in _EVENTS_OF_WISHES and not request and event.subject_id in self._wished_vms:
             return

@@ -220,6 +220,7 @@ def test_joining_host_brings_its_pool_and_reaches_those_of_the_cluster(kind):
         await run.do("set_up_host")
         await step(run, "upload_image", node="h3", name="linux")
         await create_pool(run, kind)
+        await until(run, lambda: shown(run, kind).reached_by == ["h3"])  # a LUN has to be claimed first
         await create_vm(run, kind, node="h3")
         await run.do("join_host")
         await run.do("wait", seconds=7)

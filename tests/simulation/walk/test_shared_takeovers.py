@@ -33,13 +33,15 @@ async def test_vm_is_recovered_without_a_backup_with_its_writes_snapshots_and_tp
     await step(run, "StopVm", vm="db", force=True)
     await step(run, "ChangeVm", vm="db", firmware="uefi", tpm=True)
     await step(run, "StartVm", vm="db")
-    await step(run, "CreateSnapshot", vm="db", name="first")
+    if has_snapshots := pool != "lun":
+        await step(run, "CreateSnapshot", vm="db", name="first")
     vm, written = run.find_vm("db").id, contents(run)
     tpm = run.cluster.node("h1").host.state.section("tpms")[vm]
     await recover(run)
     assert (contents(run), run.cluster.node("h2").host.state.section("tpms")[vm]) == (written, tpm)
     await run.settle()
-    await step(run, "RevertSnapshot", vm="db", snapshot="first")
+    if has_snapshots:
+        await step(run, "RevertSnapshot", vm="db", snapshot="first")
     assert (run.cluster.list("ListDisks"), failed(run)) == ([], [])
 
 
@@ -92,12 +94,20 @@ WORK = {
 }
 
 
-@pytest.mark.parametrize("work", [pytest.param(w, marks=() if w == "new disk" else pytest.mark.soak) for w in WORK])
-@each_pool
+@pytest.mark.parametrize(
+    ("pool", "work"),
+    [
+        pytest.param(pool, work, marks=() if (pool, work) == ("ceph", "new disk") else pytest.mark.soak)
+        for pool in ("ceph", "nfs", "lun")
+        for work in WORK
+        if pool != "lun" or not WORK[work][2].startswith("snapshots.")  # a LUN has no snapshots
+    ],
+)
 @with_shared_vm
 async def test_host_fails_just_before_it_reports_its_work(run, pool, work):
     action, fields, call, state = WORK[work]
-    await step(run, "CreateSnapshot", vm="db", name="first")
+    if pool != "lun":
+        await step(run, "CreateSnapshot", vm="db", name="first")
     name, method = call.split(".")
     driver, is_done = getattr(run.cluster.node("h1").host, name), asyncio.Event()
     original = getattr(driver, method)

@@ -132,14 +132,14 @@ class PlanRunner:
             await self._step_executor.run(vm, step)
         match step:
             case plans.EnsureSeed():
-                state.seed = seed_inputs(vm)
+                state.seed, state.files_removed = seed_inputs(vm), False
             case plans.Shutdown():
                 state.shutdown_generation = vm.generation
                 state.shutdown_sent_ms = self._context.log_clock.now_ms()
             case plans.Pause():
                 state.paused_generation = vm.generation
-            case plans.RemoveFiles():
-                state.files_removed = True
+            case plans.RemoveFiles():  # a recovery of the cluster can still withdraw the deletion
+                state.seed, state.files_removed = None, True
             case _:
                 pass
 

@@ -220,6 +220,8 @@ class FakeVolumes:
             raise HostError("program-failed", 'qemu-img failed: Failed to get shared "write" lock')
         if not target.path.startswith("/dev/drbd") and self._state.section("volumes").get(target.path, 0) < size_bytes:
             raise HostError("program-failed", f"qemu-img failed: {target.path} is missing or too small")
+        if self._state.section("volumes").get(source.path, size_bytes) < size_bytes:
+            raise HostError("program-failed", f"qemu-img failed: {source.path} is smaller than the part to copy")
         self._copy_content(source.path, target.path)
 
     def _copy_content(self, source: str, target: str) -> None:

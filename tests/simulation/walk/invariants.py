@@ -16,6 +16,9 @@ from tests.support.fake_network import answered_addresses
 from tests.support.fleet import outdated_vms
 from tests.support.usage_records import check_usage
 
+# A limit in docs/storage/storage.md: such a copy has the new size in its list, and the old one on the host.
+_RETAINED_DURING_GROWTH = """SELECT path, size_bytes FROM disk_kept WHERE node = ? AND path LIKE '%.raw' AND vm_name IN (
+  SELECT subject_name FROM operation WHERE kind = 'vm.disk-resize' AND problem_code = 'cancelled')"""
 _RETAINED_MEMORY = "SELECT path, size_bytes FROM disk_kept WHERE node = ? AND path LIKE '%.memory'"
 # A thin snapshot or reflink reserves the data of its disk, and that takes no space on a fake host.
 _COPIES_WITHOUT_DATA = """SELECT path FROM disk_kept WHERE node = ? AND size_bytes = 0
@@ -241,6 +244,9 @@ class _NodeAudit:
         sizes = dict(self._section("volumes")) | {disk["backing"]: disk["size_bytes"] for disk in self._replica_disks()}
         for row in self._cluster.engine.rows(_COPIES_WITHOUT_DATA, self._node.id):
             sizes.pop(self._host.path(row["path"]), None)
+        for row in self._cluster.engine.rows(_RETAINED_DURING_GROWTH, self._node.id):
+            if (path := self._host.path(row["path"])) in sizes:
+                sizes[path] = max(sizes[path], row["size_bytes"])
         used, booked = Counter(), Counter()  # by path, which pools may share
         for path, size in sizes.items():
             used[self._pool_of(path)] += size // GIB * GIB

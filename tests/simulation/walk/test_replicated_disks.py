@@ -1,6 +1,8 @@
 """The disks and the ISO image of a replicated VM change. The walk checks markers, volumes and bookings."""
 
+import asyncio
 from itertools import product
+from unittest.mock import patch
 
 import pytest
 
@@ -108,6 +110,32 @@ def test_interrupted_change_leaves_nothing_behind(command, cases):
 
     with branches:
         run_sequence(sequence)
+
+
+@pytest.mark.parametrize("is_replicated", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_disk_that_was_retained_before_its_file_had_grown_can_be_attached(is_replicated):
+    async def sequence(run):
+        await prepare(run)
+        host = run.cluster.node("h1").host
+
+        async def never_returns(*_):
+            await asyncio.Event().wait()
+
+        with patch.object(host.replicas, "grow", never_returns):
+            assert await run.do("GrowDisk", vm="web", size_gb=15) == ""
+            await run.do("wait", seconds=3)
+            await step(run, "DestroyVm", vm="web", force=True)
+        disk = max(run.cluster.list("ListDisks"), key=lambda each: each.size_gb)
+        assert host.state.section("volumes")[host.path(disk.path)] < disk.size_gb << 30
+        content = host.read(disk.path)
+        await step(run, "CreateVm", name="web", image="linux", node="h1", start=False)
+        if is_replicated:
+            await step(run, "PrepareVm", vm="web")
+        await step(run, "AttachDisk", vm="web", disk=disk.id)
+        attached = run.find_vm("web").disks[1]
+        assert (attached.size_gb, host.read(attached.path)) == (15, content)
+
+    run_sequence(sequence)
 
 
 @pytest.mark.parametrize("is_first", [True, False])

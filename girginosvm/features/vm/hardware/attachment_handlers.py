@@ -97,7 +97,11 @@ async def _guest_has_disk(work: TaskContext, task: ReuseDiskTask) -> bool:
     return domain is not None and any(disk.path == path for disk in domain.disks)
 
 
-async def _unused_source(work: TaskContext, retained: str) -> DiskSpec:
+async def _unused_source(work: TaskContext, retained: str) -> tuple[DiskSpec, int]:
+    """Return a retained disk, and the size of its volume.
+
+    That can be less than the listed size, if the VM was deleted before the last step of an enlargement.
+    """
     path = work.node.host_path(retained)
     listed = await work.node.read(lambda reader: find_retained_disk_at(reader, work.node.node, retained))
     size_bytes = await _measure_unused(work, path)
@@ -106,7 +110,7 @@ async def _unused_source(work: TaskContext, retained: str) -> DiskSpec:
             "{path} is larger than the recorded size of the retained disk, so a copy would be incomplete", path=path
         )
         raise HostError("disk-unsupported", detail)
-    return DiskSpec(path, format_of(path), "")
+    return DiskSpec(path, format_of(path), ""), size_bytes
 
 
 async def _is_copied(work: TaskContext, task: CopyRetainedDiskTask) -> bool:
@@ -119,10 +123,10 @@ async def _is_copied(work: TaskContext, task: CopyRetainedDiskTask) -> bool:
 async def _copy(work: TaskContext, task: CopyRetainedDiskTask) -> None:
     if not await _is_copied(work, task):
         volumes, disk = work.node.host.volumes, work.vm.disk(task.number)
-        source = await _unused_source(work, task.held_disks[0])
+        source, source_bytes = await _unused_source(work, task.held_disks[0])
         async with work.beside_guest(message("step.copying-disks"), new_disk=task.number):
             await work.steps.run(work.vm, plans.EnsureVolume(disk))
-            await volumes.copy(source, disk_spec(work.vm, disk), disk.size_bytes)
+            await volumes.copy(source, disk_spec(work.vm, disk), min(source_bytes, disk.size_bytes))
         work.commit()
         await work.node.propose(ReportDiskCopied(vm=work.vm.id, node=work.node.node, task=work.index))
     await _update_guest(work)
@@ -130,11 +134,13 @@ async def _copy(work: TaskContext, task: CopyRetainedDiskTask) -> None:
 
 async def _replicate(work: TaskContext, task: ReplicateRetainedDiskTask) -> None:
     if not await two_nodes.is_committed(work, task):
-        host, source = work.node.host, await _unused_source(work, task.held_disks[0])
+        host = work.node.host
+        source, source_bytes = await _unused_source(work, task.held_disks[0])
         await two_nodes.prepare(work, task)
         part, *_ = await work.node.read(lambda reader: parts_of(reader, work.vm.id, work.index))
         async with work.beside_guest(message("step.copying-disks")):
-            await host.volumes.copy(source, DiskSpec(device_path(part.minor), "raw", ""), part.size_bytes)
+            target = DiskSpec(device_path(part.minor), "raw", "")
+            await host.volumes.copy(source, target, min(source_bytes, part.size_bytes))
         # The VM's protection does not depend on this disk yet, so its other copy may have missed writes.
         if not await host.replicas.activate_disk(work.vm.id, part.volume):
             detail = phrase("the other copy of its disks is not connected, or not up to date")

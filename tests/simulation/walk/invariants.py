@@ -17,8 +17,8 @@ from tests.support.fleet import outdated_vms
 from tests.support.usage_records import check_usage
 
 # A limit in docs/storage/storage.md: such a copy has the new size in its list, and the old one on the host.
-_RETAINED_DURING_GROWTH = """SELECT path, size_bytes FROM disk_kept WHERE node = ? AND path LIKE '%.raw' AND vm_name IN (
-  SELECT subject_name FROM operation WHERE kind = 'vm.disk-resize' AND problem_code = 'cancelled')"""
+_RETAINED_DURING_GROWTH = """SELECT path, size_bytes FROM disk_kept WHERE node = ? AND path LIKE '%.raw'
+  AND vm_name IN (SELECT subject_name FROM operation WHERE kind = 'vm.disk-resize' AND problem_code = 'cancelled')"""
 _RETAINED_MEMORY = "SELECT path, size_bytes FROM disk_kept WHERE node = ? AND path LIKE '%.memory'"
 # A thin snapshot or reflink reserves the data of its disk, and that takes no space on a fake host.
 _COPIES_WITHOUT_DATA = """SELECT path FROM disk_kept WHERE node = ? AND size_bytes = 0

@@ -156,6 +156,8 @@ class SimulatedMigrations(FakeMigrations):
         target.shared_pools.require_now(*(disk.path for disk in disks))
         self._domains.pause(spec.vm)
         await self._node.cluster.drain(self._node, spec.vm)
+        if target.domains.has_guest(spec.vm):  # during a long wait for the disks, the target has taken the VM over
+            raise HostError("libvirt-refused", "the target no longer listens")
         target.domains.guests.load(spec.vm, self._domains.guests.save(spec.vm), defines=True)
         target.domains.add_domain(msgspec.structs.replace(domain, disks=disks, power=PowerState.PAUSED, reason="user"))
         target.files |= {new: self._node.files.get(old, 0) for old, new in spec.disks.items()}

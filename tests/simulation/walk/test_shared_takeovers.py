@@ -65,6 +65,21 @@ async def test_clone_keeps_its_uefi_variables_and_tpm_when_its_host_fails_at_its
     assert states("h2", "copy") == states("h1", "db")
 
 
+@pytest.mark.parametrize("pool", ["default"])
+@with_shared_vm
+async def test_vm_keeps_its_uefi_variables_when_its_host_fails_right_after_the_move_into_a_shared_pool(run, pool):
+    await step(run, "StopVm", vm="db", force=True)
+    await step(run, "ChangeVm", vm="db", firmware="uefi", tpm=True)
+    await step(run, "StartVm", vm="db")
+    vm, hosts = run.find_vm("db").id, [run.cluster.node(name).host for name in ("h1", "h2")]
+    assert await run.do("MoveDisk", vm="db", number=0, pool="ceph") == ""
+    while run.find_vm("db").disks[0].pool != "ceph":  # noqa: ASYNC110 - virtual time
+        await asyncio.sleep(0.01)
+    await recover(run)
+    for section in ("uefi_variables", "tpms"):
+        assert hosts[1].state.section(section)[vm] == hosts[0].state.section(section)[vm] != "new"
+
+
 @pytest.mark.soak
 @each_pool
 @with_shared_vm

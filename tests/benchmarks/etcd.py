@@ -144,6 +144,8 @@ class Etcd:
         self._program = program
         self._credentials = authority.credentials("etcd")
         self.tls = ssl.create_default_context(cafile=self._credentials.ca) if tls else None
+        if self.tls:
+            self.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the certificates of tests have no key identifiers
         self._folder = folder
         self.names = [f"e{number}" for number in range(1, count + 1)]
         self.ports = {name: free_port() for name in self.names}

@@ -1,4 +1,7 @@
-"""What keeping the interface names of a real Debian guest adds to the downtime of its import, beside guestfish."""
+"""What keeping the interface names of a real Debian guest adds to the downtime of its import, beside guestfish.
+
+It runs in the target system, which has libguestfs.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import asyncio
 import contextlib
 import re
 import shutil
+import subprocess
 import tempfile
 import time
 from pathlib import Path
@@ -22,6 +26,7 @@ from tests.support.import_guests import LINK_FILE, MAC, guestfish, order_for
 from tests.support.import_sources import run
 from tests.support.lab.debian_servers import esxi_server
 
+CHECKOUT = Path(__file__).parents[2]
 BY_HAND = f"""cat /etc/network/interfaces
 mkdir-p /etc/systemd/network
 write {LINK_FILE} "[Match]\\nMACAddress={MAC}\\n[Link]\\nName=ens192\\n"
@@ -30,6 +35,10 @@ write /etc/udev/rules.d/70-net.rules "ATTR{{address}}==\\"{MAC}\\", NAME=\\"ens1
 
 
 def measure() -> None:
+    subprocess.run([CHECKOUT / "build/target/run.sh", "python", "-m", __name__], cwd=CHECKOUT, check=True)
+
+
+def _measure_in_target() -> None:
     with tempfile.TemporaryDirectory(dir="/var/tmp") as name:
         disk = _copy(Path(name), 2 * GIB)
         began = time.perf_counter()
@@ -72,3 +81,7 @@ def _resident_kib() -> int:
         with contextlib.suppress(OSError):
             total += sum(map(int, re.findall(r"VmRSS:\s+(\d+)", Path(f"/proc/{process}/status").read_text())))
     return total
+
+
+if __name__ == "__main__":
+    _measure_in_target()

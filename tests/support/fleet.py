@@ -16,10 +16,11 @@ import apsw
 from girginosvm.core.codec import Envelope
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.vm_list.refresh import refresh_changed_vms
 from girginosvm.features.vm.vm_list.source import compute_rows, stored_rows
 from girginosvm.state import sqlite
-from girginosvm.state.later_tables import NO_LATER_TABLES
+from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from tests.support.feature_engine import ADMIN, NODE, START_MS
@@ -45,7 +46,8 @@ def refresh_vm_list(db: apsw.Connection) -> None:
     """Do for rows that were written by SQL what the end of a command does for the list of VMs."""
     unused: Any = None
     envelope = Envelope("", ADMIN, "", "", 1, unused, "", b"")
-    position = {"index": 0, "at_ms": 0, "node": NODE, "level": HIGHEST_SUPPORTED, "later_tables": NO_LATER_TABLES}
+    later_tables = LaterTables(REGISTRY.features)  # the database can be of an earlier level
+    position = {"index": 0, "at_ms": 0, "node": NODE, "level": HIGHEST_SUPPORTED, "later_tables": later_tables}
     refresh_changed_vms(Tx(db, envelope, **position, raise_level=unused, control=unused, run_hooks=unused))
 
 

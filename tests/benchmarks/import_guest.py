@@ -25,8 +25,8 @@ from tests.benchmarks.result_table import print_row, ratio
 from tests.support.import_guests import LINK_FILE, MAC, guestfish, order_for
 from tests.support.import_sources import run
 from tests.support.lab.debian_servers import esxi_server
+from tests.support.node_processes import REPO
 
-CHECKOUT = Path(__file__).parents[2]
 BY_HAND = f"""cat /etc/network/interfaces
 mkdir-p /etc/systemd/network
 write {LINK_FILE} "[Match]\\nMACAddress={MAC}\\n[Link]\\nName=ens192\\n"
@@ -35,7 +35,7 @@ write /etc/udev/rules.d/70-net.rules "ATTR{{address}}==\\"{MAC}\\", NAME=\\"ens1
 
 
 def measure() -> None:
-    subprocess.run([CHECKOUT / "build/target/run.sh", "python", "-m", __name__], cwd=CHECKOUT, check=True)
+    subprocess.run([REPO / "build/target/run.sh", "python", "-m", __name__], cwd=REPO, check=True)
 
 
 def _measure_in_target() -> None:

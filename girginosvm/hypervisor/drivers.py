@@ -173,9 +173,11 @@ class Migrations(Protocol):
         with its id."""
         ...
 
-    async def send(self, spec: MigrationSpec) -> None:
+    async def send(self, spec: MigrationSpec, on_disks_copied: Callable[[], None] = ...) -> None:
         """Move the VM and return when it is off here and complete, but paused, on the target. After an error it runs
-        here as before. Raises PreconditionFailed when this host has a newer generation."""
+        here as before. Raises PreconditionFailed when this host has a newer generation.
+
+        With a limit of the bandwidth, ``on_disks_copied`` may be called once only the guest's new writes are left."""
         ...
 
     async def send_stopped(

@@ -199,6 +199,31 @@ def test_limit_is_for_the_data_of_all_disks_together(cluster, place, size_gb):
         qemu_io(cluster, vm, number, "read -P 0 900M 124M")
 
 
+def test_limit_does_not_leave_new_writes_for_the_pause(cluster):
+    """With the limit, a third of these writes would be sent while the memory is copied."""
+    start_nodes(cluster)
+    node, host = cluster.nodes["h1"], cluster.hosts["h1"]
+    options = ("--image", "guest", "--network", "lab", "--memory", "128", "--node", "h1", "--no-start")
+    vm = node("vm", "create", "web", *options)["vm"]
+    move(api(cluster), "/v1/vms/web/disks", size_gb=1)
+    node("vm", "start", vm)
+    wait_until_filled(host, FILLED_MIB)
+
+    def is_running():
+        return host.run("virsh", "domstate", vm, check=False).stdout.strip() == "running"
+
+    with ThreadPoolExecutor(1) as pool:
+        moving = pool.submit(move, api(cluster), "/v1/vms/web/migrate", target="h2", bandwidth_mib_s=3)
+        wait_until(lambda: memory_connections(cluster.hosts["h2"], vm), 120, "the copy of the memory")
+        before, write = sent_bytes(host), 'qemu-io -d virtio-disk1/virtio-backend "write -P 9 0 300M"'
+        host.run("virsh", "qemu-monitor-command", "--hmp", vm, write)
+        wait_until(lambda: sent_bytes(host) - before > 300 * MIB or not is_running(), 120, "the copy of the writes")
+        assert is_running()
+        moving.result()
+    node("vm", "stop", vm, "--force")
+    qemu_io(cluster, vm, 1, "read -P 9 0 300M")
+
+
 def test_guest_stays_whole_when_a_migration_over_several_connections_is_cancelled_or_loses_one(cluster):
     start_nodes(cluster)
     vm, (source, target) = start_vm(cluster), cluster.hosts.values()

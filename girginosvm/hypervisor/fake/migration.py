@@ -79,8 +79,8 @@ class FakeMigrations:
             Path(path).unlink(missing_ok=True)
             self._servers[vm] = await asyncio.start_unix_server(self._receive, path)
 
-    async def send(self, spec: MigrationSpec) -> None:
-        """See ``Migrations``."""
+    async def send(self, spec: MigrationSpec, on_disks_copied: Callable[[], None] = lambda: None) -> None:
+        """See ``Migrations``. No disks pass through the channel."""
         cancelled = HostError("libvirt-refused", f"migrating {spec.vm}: the migration was cancelled")
         with self._domains.migrating(spec.vm):
             await self._run(spec.vm, partial(self._send, spec), cancelled)

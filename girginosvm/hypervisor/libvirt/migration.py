@@ -104,7 +104,7 @@ class LibvirtMigrations:
         await self._connection.call(f"preparing to receive {spec.id}", lambda connection: _prepare(connection, spec))
         self._gate.expect(spec.id, paths)
 
-    async def send(self, spec: MigrationSpec) -> None:
+    async def send(self, spec: MigrationSpec, on_disks_copied: Callable[[], None] = lambda: None) -> None:
         """See ``Migrations``."""
         action = f"migrating {spec.vm}"
         name = await self._connection.call(action, lambda connection: str(_require_guest(connection, spec.vm).name()))
@@ -113,7 +113,7 @@ class LibvirtMigrations:
         call = asyncio.create_task(self._connection.call_separately(action, send, timeout_s=_MAX_DURATION_S))
         tasks = [has_left, call, asyncio.create_task(switchover.allow_longer_downtime(self._connection, spec.vm))]
         if spec.bandwidth_mib_s and spec.disks:
-            tasks.append(asyncio.create_task(self._leave_limit_to_channel(spec)))
+            tasks.append(asyncio.create_task(self._hand_over_limit(spec, on_disks_copied)))
         try:
             await asyncio.wait((has_left, call), return_when=asyncio.FIRST_COMPLETED)
             if not (has_left.done() and has_left.result()):
@@ -123,15 +123,22 @@ class LibvirtMigrations:
                 task.cancel()  # libvirt continues the call
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _leave_limit_to_channel(self, spec: MigrationSpec) -> None:
+    async def _hand_over_limit(self, spec: MigrationSpec, on_disks_copied: Callable[[], None]) -> None:
         """End QEMU's limit for each disk when all copies have begun. It counts empty parts, which are not sent.
 
         The channel limits their sum. Data that waits there while a copy begins would make the guest wait, too.
         """
+        await self._repeat(_end_limits, spec)
+        await self._repeat(_are_disks_copied, spec)
+        on_disks_copied()
+
+    async def _repeat(self, attempt: Callable[[Any, MigrationSpec], bool], spec: MigrationSpec) -> None:
+        """Return when an attempt has returned True."""
+        action = f"watching the migration of {spec.vm}"
         while True:
             await asyncio.sleep(_COPIES_INTERVAL_S)
             with contextlib.suppress(HostError):  # the migration meets the same error, and reports it
-                if await self._connection.call(f"watching the migration of {spec.vm}", partial(_end_limits, spec=spec)):
+                if await self._connection.call(action, lambda connection: attempt(connection, spec)):
                     return
 
     async def send_stopped(
@@ -253,12 +260,20 @@ def _send(connection: Any, spec: MigrationSpec, carriers: Carriers | None) -> No
 def _end_limits(connection: Any, spec: MigrationSpec) -> bool:
     """Return False if a copy has not begun. libvirt's own call for this would wait for the end of the migration."""
     domain = _require_guest(connection, spec.vm)
-    jobs = [job["device"] for job in monitor(domain, "query-block-jobs") if job["type"] == "mirror"]
+    jobs = _copy_jobs(domain)
     if len(jobs) < len(spec.disks):
         return False
     for job in jobs:
-        monitor(domain, "block-job-set-speed", device=job, speed=0)
+        monitor(domain, "block-job-set-speed", device=job["device"], speed=0)
     return True
+
+
+def _are_disks_copied(connection: Any, spec: MigrationSpec) -> bool:
+    return sum(job["ready"] for job in _copy_jobs(_require_guest(connection, spec.vm))) >= len(spec.disks)
+
+
+def _copy_jobs(domain: Any) -> list[dict[str, Any]]:
+    return [job for job in monitor(domain, "query-block-jobs") if job["type"] == "mirror"]
 
 
 def memory_connections(memory_kib: int, processors: int, target_qemu: str) -> int:

@@ -161,7 +161,7 @@ class Channels:
                 await process.stop(waits=False)
 
     def end_limit(self, vm: str) -> None:
-        """End the limit of a migration that is cancelled. QEMU first waits for the data that is on its way."""
+        """End the limit for the disks of a migration, if it has one."""
         if process := self._limited.pop(vm, None):
             process.end_limit()
 

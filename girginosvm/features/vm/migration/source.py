@@ -371,8 +371,9 @@ class MigrationSource:
 
         await until_first_ends(send_files(), self._raise_when_unwanted(row))
         attached = {old: new for old, new in spec.disks.items() if old not in detached}
+        end_limit = partial(self._channels.end_limit, row.vm)  # new writes would pile up, and be sent in the pause
         await until_first_ends(
-            context.host.migrations.send(msgspec.structs.replace(spec, disks=attached)),
+            context.host.migrations.send(msgspec.structs.replace(spec, disks=attached), end_limit),
             self._wait_until_left(spec.vm, access),
         )
 
@@ -443,7 +444,7 @@ class MigrationSource:
         while True:  # it is repeated, because the copy may not have begun yet
             await asyncio.sleep(CHECK_INTERVAL_S)
             if await self._reason_to_end(row):
-                self._channels.end_limit(row.vm)
+                self._channels.end_limit(row.vm)  # QEMU first waits for the data that is on its way
                 try:
                     await settled_domain(self._context, row.vm)
                     await host.migrations.cancel(row.vm)

@@ -9,6 +9,7 @@ import pytest
 
 from girginosvm.features.backup.recovery.queries import foresee_node
 from girginosvm.features.backup.recovery.records import RecoveryRequest
+from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from tests.simulation.walk.actions import INCIDENTS
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS
 from tests.simulation.walk.recoveries import RECOVERY_COMMANDS
@@ -269,6 +270,38 @@ async def test_target_fails_too(run, way):
         assert (place(run), paths(run), retained(run)) == (("h1", "running"), old, [])
     else:
         assert (place(run), retained(run)) == ((({"h2", "h3"} - {target}).pop(), "running"), old)
+
+
+@with_destination
+async def test_vm_that_goes_back_to_its_old_disks_does_not_get_the_firmware_state_of_the_backup(run):
+    await add_third_node(run)
+    await step(run, "add_shared_pools")
+    await create_with_firmware(run)
+    await back_up(run, "db")
+    run.guest_states.forget(run.find_vm("db"))
+    await step(run, "StopVm", vm="web", force=True)  # the guest of "db" changes its firmware state after a step
+    await step(run, "StopVm", vm="db", force=True)
+    vm, report, is_reported = run.find_vm("db").id, StepExecutor.report_firmware, asyncio.Event()
+
+    def states(node):
+        return [run.cluster.node(node).host.state.section(section)[vm] for section in ("uefi_variables", "tpms")]
+
+    async def never_returns(*arguments):
+        await report(*arguments)
+        is_reported.set()
+        await asyncio.Event().wait()
+
+    own = states("h1")
+    await fail(run)
+    with patch.object(StepExecutor, "report_firmware", never_returns):
+        assert await run.do("RecoverVm", vm="db", node="h2", pool="ceph", live=False) == ""
+        await asyncio.wait_for(is_reported.wait(), 60)
+    assert states("h2") != own
+    run.cluster.node("h1").start()
+    await fail(run, "h2")
+    assert await recover(run, "db") == "done"
+    await step(run, "StartVm", vm="db")
+    assert (run.find_vm("db").node, states("h1")) == ("h1", own)
 
 
 @with_destination

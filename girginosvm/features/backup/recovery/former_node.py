@@ -15,6 +15,8 @@ from girginosvm.features.backup.vm_restore.new_vm import NewVmTask
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.processor import pinning_service as pinnings
+from girginosvm.features.replication.firmware.tpm_service import forget_tpm
+from girginosvm.features.replication.firmware.uefi_service import forget_variables
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.shared_disks.service import fence_node_clients
@@ -127,6 +129,7 @@ def undo(tx: Tx, vm: Vm) -> None:
     for disk in disks_of(tx, vm.id):  # they have a part of a backup, and no guest has used them
         rows.release_disk(tx, vm, disk, purge=True)
     discard_guest(tx, vm.node, vm, vm.generation)
+    _forget_restored_firmware(tx, vm.id)
     pinnings.release_on(tx, vm.id, vm.node)
     move(tx, vm, recovery.node, firmware=former.firmware, power="off" if former.stays_off else vm.power)
     with contextlib.suppress(Problem):  # it has kept its cores, unless the end of an `ha protect` has released them
@@ -139,6 +142,13 @@ def undo(tx: Tx, vm: Vm) -> None:
     store_options(tx, vm.id, with_isos_of(tx, recovery.node, options))
     text = event_text("vm.recovery-undone", name=vm.name, node=nodes.node_name(tx, recovery.node))
     tx.event("vm.recovery-undone", "vm", vm.id, text)
+
+
+@since(level=5)
+def _forget_restored_firmware(tx: Tx, vm: str) -> None:
+    """The former node would replace the VM's UEFI variables and TPM, which belong to its disks, by the backup's."""
+    forget_variables(tx, vm)
+    forget_tpm(tx, vm)
 
 
 def with_isos_of(db: Database, node: str, options: VmOptions) -> VmOptions:

@@ -136,7 +136,7 @@ class DiskExports(Protocol):
         """Delete the snapshots that exports have made in a pool, except the newest for each wanted destination.
 
         ``wanted`` has those for each disk of this node there, by its path. A pool that is too full keeps none. Returns
-        whether any stay; the caller then repeats this, since they grow. Raises HostError."""
+        whether any stay or can still appear; the caller then repeats this, since they grow. Raises HostError."""
         ...
 
     async def observe(self) -> tuple[ObservedExport, ...]:

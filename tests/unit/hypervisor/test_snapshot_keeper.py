@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+
 import pytest
 
 from girginosvm.core.backup.exports import ExportedDisk, ExportSpec, FileExport
@@ -100,7 +103,28 @@ async def test_old_snapshot_is_deleted_after_a_backup_that_has_got_no_new_one(ke
     await back_up(keeper, 1)
     monkeypatch.setattr(store, "take", fail)
     await back_up(keeper, 2)
-    assert (await keeper.trim(POOL, WANTED), await count(store)) == (False, 0)
+    await keeper.trim(POOL, WANTED)
+    assert await count(store) == 0
+
+
+@pytest.mark.parametrize("end", [asyncio.CancelledError(), HostError("pool-unreachable", "Ceph does not answer")])
+async def test_snapshot_that_appears_after_its_request_was_given_up_is_deleted(keeper, store, monkeypatch, end):
+    take, requests, loop = store.take, [], asyncio.get_running_loop()
+
+    async def give_up(*arguments):
+        requests.append(arguments)
+        raise end
+
+    monkeypatch.setattr(store, "take", give_up)
+    with contextlib.suppress(asyncio.CancelledError):
+        await begin(keeper, 1)
+    await keeper.finish("web", "nas", succeeded=False)
+    assert await keeper.trim(POOL, WANTED)
+    await take(*requests[0])
+    assert (await keeper.trim(POOL, WANTED), await count(store)) == (True, 0)
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "time", lambda now=loop.time: now() + 3600)
+        assert not await keeper.trim(POOL, WANTED)
 
 
 async def test_snapshot_is_deleted_if_its_disk_leaves_right_after_the_backup(keeper, store):

@@ -22,6 +22,7 @@ from girginosvm.hypervisor.backup.snapshots.store import SNAPSHOT_IS_GONE, Compa
 
 _MAX_GAP_RANGES: Final = 2000
 _MAX_CHANGED_RANGES: Final = 100_000
+_LATE_S: Final = 600  # a snapshot can appear for so long after its request was given up
 _UNFINISHED: Final = ""  # stands for the destination of a snapshot whose backup or deletion has not ended
 _RESIZED: Final = "the size of the disk has changed"
 
@@ -42,21 +43,26 @@ class SnapshotKeeper:
         self._new_notes: dict[str, dict[str, Note]] = {}  # by VM and path: what counts if its backup succeeds
         self._kept: dict[str, dict[str, frozenset[str]]] = {}  # by pool and path: the destinations with a snapshot
         self._touched: set[str] = set()  # the paths about which that may be wrong
+        self._awaited_until: dict[str, float] = {}  # by path: until when a late snapshot is looked for
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def take(self, spec: ExportSpec, disk: str) -> TakenSnapshot:
         """Make the snapshot of a disk. The caller records all writes from before this call to the backup's moment."""
         path, name = spec.disks[disk].path, secrets.token_hex(8)
         self._in_use.setdefault(spec.vm, {})[path] = name
+        is_answered = False
         try:
             previous = (await self._read_notes(path)).get(spec.destination)
             if previous and (previous.backup, previous.disk) != (spec.previous_backup, disk):
                 previous = None
             comparison = await self._store_of(path).take(path, name, previous.snapshot if previous else None)
+            is_answered = True
         except HostError as error:
             return TakenSnapshot(Comparison(problem=f"the storage has made no snapshot: {error.detail}"))
         finally:
             self._touched.add(path)
+            if not is_answered:
+                self._awaited_until[path] = asyncio.get_running_loop().time() + _LATE_S
         return TakenSnapshot(comparison, previous)
 
     def with_changes(
@@ -100,6 +106,9 @@ class SnapshotKeeper:
         is_full = any(known.values()) and not await store.has_room(pool)
         if is_full:
             wanted = dict.fromkeys(wanted, frozenset())
+        now_s = asyncio.get_running_loop().time()
+        self._touched.update(self._awaited_until)
+        self._awaited_until = {path: until_s for path, until_s in self._awaited_until.items() if until_s > now_s}
         touched = self._touched & (wanted.keys() | known.keys())
         known = {path: kept for path, kept in known.items() if kept or path in wanted}
         due = touched | (wanted.keys() - known.keys())
@@ -123,7 +132,7 @@ class SnapshotKeeper:
         self._kept[pool] = {path: kept for path, kept in known.items() if kept or path in wanted}
         if errors:
             raise errors[0]
-        return any(known.values())
+        return any(known.values()) or not wanted.keys().isdisjoint(self._awaited_until)
 
     async def _trim_disk(self, path: str, names: list[str], wanted: frozenset[str], *, is_full: bool) -> frozenset[str]:
         """Return the destinations of the snapshots that stay. No backup reads its snapshot, so any can be deleted."""

@@ -64,9 +64,9 @@ async def back_up(context: NodeContext, run: BackupRun) -> ReportVmBackup:
     path = await context.read(lambda reader: repository_for(reader, context.cluster, run, key))
     repository = RepositorySpec(await load_destination(context, run.destination), path, key.text)
     source = await context.read(lambda reader: _load_source(reader, context, run, path))
-    files = await context.host.firmware.read_files(run.vm)
     request = _export_spec(context, run, source)
     export = await exports.begin(request)
+    files = await context.host.firmware.read_files(run.vm)  # only now: minutes can pass before the backup's moment
     source = source._replace(spec=_with_real_sizes(source.spec, export))
     job = WriteBackup(
         repository=repository,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 
-from girginosvm.core.parsing.stable_text import ip_text
+from girginosvm.core.parsing.stable_text import ip_text, is_link_local
 
 
 def parse_host_port(text: str) -> tuple[str, int]:
@@ -49,7 +49,7 @@ def unreachable_host_reason(text: str) -> str:
     if isinstance(address, ipaddress.IPv6Address):
         if address.scope_id is not None:
             return f"{text} contains an interface name (%{address.scope_id}), which is only valid on one host"
-        if address.is_link_local:
+        if is_link_local(address):
             return f"{text} is a link-local address, which other hosts cannot reach"
         address = address.ipv4_mapped or address
     if address.is_unspecified:

@@ -1,4 +1,4 @@
-"""Text functions whose results are the same with each release of Python, for what commands check and store.
+"""Functions whose results are the same with each release of Python, for what commands check and store.
 
 Every node has to come to the same result, also during an update and when it applies an old log. So the results are
 those of Python 3.11, which release 0.4.0 has.
@@ -93,6 +93,11 @@ def ip_text(
 ) -> str:
     """Return an address or a network as text. An IPv4-mapped one is all hexadecimal, where ``str`` writes dots."""
     return _DOTTED_END.sub(_as_hexadecimal, str(value))
+
+
+def is_link_local(address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
+    """Return whether an address is link-local. An IPv4-mapped one never is, unlike with its own ``is_link_local``."""
+    return address.is_link_local and not (isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped)
 
 
 @functools.cache

@@ -21,6 +21,7 @@ from girginosvm.core.host.networks import (
     parse_range,
     reserved_reason,
 )
+from girginosvm.core.parsing.stable_text import is_link_local
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.network.network.records import AddressSpace, NetworkDefinition
@@ -365,7 +366,7 @@ def _with_ipv6(command: NetworkFields, network: NetworkDefinition) -> NetworkDef
                 link_gateway6=LINK_GATEWAY6,
             ),
         )
-    if gateway is not None and gateway not in net and not gateway.is_link_local:
+    if gateway is not None and gateway not in net and not is_link_local(gateway):
         raise invalid(
             "/gateway6",
             phrase("the gateway {gateway} is outside the network {net}, and not link-local", gateway=gateway, net=net),

@@ -11,6 +11,7 @@ import msgspec
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceNic, SourceVm
 from girginosvm.core.errors import Invalid, NotFound, Problem
+from girginosvm.core.parsing.stable_text import ip_text, is_link_local
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network.definition import prefixes
@@ -234,7 +235,7 @@ def _plain_address(text: str) -> str:
         address = ipaddress.ip_interface(text).ip
     except ValueError:
         return ""
-    return "" if address.is_link_local else str(address)
+    return "" if is_link_local(address) else ip_text(address)
 
 
 def contains(network: Network, text: str) -> bool:

@@ -5,7 +5,7 @@ import ipaddress
 
 import pytest
 
-from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.core.parsing.host_port import parse_host_port, unreachable_host_reason
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.parsing.stable_text import ip_text, is_printable
 
@@ -36,3 +36,8 @@ def test_network_has_dots_only_in_ipv4(given: str, expected: str) -> None:
 
 def test_mapped_address_of_a_node_is_hexadecimal() -> None:
     assert parse_host_port("[::ffff:192.0.2.1]:1995") == ("::ffff:c000:201", 1995)
+
+
+def test_mapped_address_is_not_link_local() -> None:
+    assert unreachable_host_reason("::ffff:169.254.1.1") == ""
+    assert "link-local" in unreachable_host_reason("fe80::1")

@@ -47,6 +47,7 @@ def test_file_is_taken_completely_or_not_at_all(engine):
         ({"cidr": "203.0.113.8/29", "kind": "routed", "vlan": 7}, "only a network of the kind bridge can have a VLAN"),
         ({"cidr": "2001:db8::/64"}, "use --cidr6"),
         ({"cidr6": "2001:db8::/64", "gateway6": "2001:db8:1::1"}, "not link-local"),
+        ({"cidr6": "2001:db8::/64", "gateway6": "::ffff:169.254.1.1"}, "not link-local"),  # as with Python 3.11
         ({"cidr6": "2001:db8::/80", "slaac": True}, "need a /64"),
         ({"cidr6": "fe80::/64"}, "2000::/3"),
         ({"cidr6": "10.0.0.0/16"}, "not an IPv6 network"),

@@ -199,6 +199,23 @@ def test_limit_is_for_the_data_of_all_disks_together(cluster, place, size_gb):
         qemu_io(cluster, vm, number, "read -P 0 900M 124M")
 
 
+def test_progress_leaves_room_for_the_memory_while_the_disks_are_copied(cluster):
+    start_nodes(cluster)
+    node, host = cluster.nodes["h1"], cluster.hosts["h1"]
+    options = ("--image", "guest", "--network", "lab", "--memory", "128", "--node", "h1", "--no-start")
+    vm = node("vm", "create", "web", *options)["vm"]
+    qemu_io(cluster, vm, 0, "write -P 7 1M 60M")
+    node("vm", "start", vm)
+    wait_until_filled(host, FILLED_MIB)
+
+    def progress():
+        return [each["progress"] for each in api(cluster).call("GET", "/v1/operations?filter=state=running")["items"]]
+
+    seen = [percent for each in watch_move(cluster, "h2", progress, bandwidth_mib_s=8) for percent in each if percent]
+    assert len(set(seen)) > 4
+    assert seen == sorted(seen)
+
+
 def test_limit_does_not_leave_new_writes_for_the_pause(cluster):
     """With the limit, a third of these writes would be sent while the memory is copied."""
     start_nodes(cluster)

@@ -343,7 +343,11 @@ def _progress(connection: Any, vm: str) -> int | None:
     if statistics.get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_BACKUP:
         return None
     left, done = int(statistics.get("data_remaining", 0)), int(statistics.get("data_processed", 0))
-    return 100 * done // (done + left) if done + left else None
+    if not done + left:
+        return None
+    if not statistics.get("memory_total"):  # libvirt counts the memory only when the disks are copied
+        left += domain.maxMemory() * 1024
+    return 100 * done // (done + left)
 
 
 def _cancel(connection: Any, vm: str, gate: WriteGate) -> None:

@@ -1759,6 +1759,7 @@ export default {
   "it is being deleted": "siliniyor",
   "it moves when it runs again, or when you stop it: {problem}": "yeniden çalıştığında ya da kapattığınızda taşınır: {problem}",
   "it is paused ({why}); it moves when it runs again, or when you stop it with --force": "duraklatılmış ({why}); yeniden çalıştığında ya da --force ile kapattığınızda taşınır",
+  "it is paused for a moment ({why}); it moves when it runs again": "kısa süreliğine duraklatılmış ({why}); yeniden çalıştığında taşınır",
   "it is paused; it moves when you start or stop it": "duraklatılmış; başlattığınızda ya da kapattığınızda taşınır",
   "it cannot start, and moves when you stop it: {problem}": "başlatılamıyor; kapattığınızda taşınır: {problem}",
   "{count} of its snapshots stay on the old node; to revert to one of them, move the VM back": "anlık görüntülerinden {count} tanesi geride kalacak; bunlardan birine dönmek için sanal makineyi geri taşıyın",

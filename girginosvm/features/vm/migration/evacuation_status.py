@@ -259,6 +259,8 @@ def _power_obstacle(row: _ListedVm) -> _Reason | None:
 def _explain_pause(reason: str) -> Message:
     if pause_kind(reason) == "chosen":
         return phrase("it is paused; it moves when you start or stop it")
+    if pause_kind(reason) == "passing":
+        return phrase("it is paused for a moment ({why}); it moves when it runs again", why=reason)
     return phrase("it is paused ({why}); it moves when it runs again, or when you stop it with --force", why=reason)
 
 

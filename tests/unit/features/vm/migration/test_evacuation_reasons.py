@@ -75,6 +75,7 @@ OF_THE_VM = {
     "being created or started": ("vm-off", lambda e, vm: report_vm(e, vm, "crashed")),
     "cannot start, and moves when": ("vm-off", lambda e, vm: report_vm(e, vm, "stopped", **FAULT)),
     "it is paused": ("vm-paused", lambda e, vm: report_vm(e, vm, "paused")),
+    "for a moment (migration)": ("vm-paused", lambda e, vm: report_vm(e, vm, "paused", reason="migration")),
     "stop it: a disk is missing": ("vm-paused", lambda e, vm: report_vm(e, vm, "paused", **FAULT)),
 }
 OF_THE_OTHER_NODE = {

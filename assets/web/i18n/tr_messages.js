@@ -560,7 +560,7 @@ export default {
   "says.event.node.maintenance-begun": "{name} düğümünün bakımı başladı: yeni sanal makine almaz",
   "says.event.node.maintenance-ended": "{name} düğümünün bakımı bitti",
   "says.event.node.migration-network.cluster": "sanal makineler artık {name} düğümünden küme ağı üzerinden taşınır",
-  "says.event.node.migration-network.replication": "sanal makineler artık {name} düğümünden replikasyon ağı üzerinden taşınır",
+  "says.event.node.migration-network.replication": "sanal makineler artık {name} düğümünden, hedefe ulaşılabiliyorsa replikasyon ağı üzerinden taşınır",
   "says.event.node.migration-network.default": "sanal makineler artık {name} düğümünden varsayılan ağı üzerinden taşınır",
   "says.event.node.tagged": "{name} düğümünün etiketleri ayarlandı: {tags}",
   "says.event.node.tagged.none": "{name} düğümünün etiketleri kaldırıldı",

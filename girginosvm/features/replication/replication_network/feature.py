@@ -28,7 +28,9 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     event_messages={
         "node.migration-network.cluster": "VMs now leave node {name} over the cluster network",
-        "node.migration-network.replication": "VMs now leave node {name} over the replication network",
+        "node.migration-network.replication": (
+            "VMs now leave node {name} over the replication network, if it reaches their target"
+        ),
         "node.migration-network.default": "VMs now leave node {name} over its default network",
         "node.replication-address": "node {name} has the address {address} for replicated disks",
         "node.replication-address.none": "node {name} no longer has a separate address for replicated disks",

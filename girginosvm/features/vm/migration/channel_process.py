@@ -148,7 +148,11 @@ class Channels:
                 if process.host == settings.replication_host:
                     context.log.info("migration.network", vm=row.vm, network="replication")
                 else:
-                    reason = "the target does not answer on the replication network, or a node has no address there"
+                    reason = (
+                        "this node or the target has no address on the replication network; see girginosvm node show"
+                    )
+                    if settings.replication_host:
+                        reason = f"the target does not answer at {settings.replication_host}, port {settings.port}"
                     context.log.warning("migration.network", vm=row.vm, network="cluster", detail=reason)
             if settings.disks_mib_s:
                 self._limited[row.vm] = process

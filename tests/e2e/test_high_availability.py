@@ -128,8 +128,6 @@ def test_gap_that_is_shorter_than_dead_after_restarts_nothing(vm: CountingVm) ->
 def test_step_of_a_clock_restarts_nothing(vm: CountingVm) -> None:
     """Hosts of namespaces share the clock of this computer, so only those with a kernel of their own can step it."""
     node, pids, before = vm.node, vm.node.qemu_pids(), vm.cluster.api.call("GET", "/v1/ha/history")["items"]
-    for host in (node.host, vm.standby.host):  # as its unit does; otherwise an emulated guard misses its time limit
-        host.run("sh", "-c", "renice -n -20 $(pgrep --full 'girginosv[m] guard')")
     vm.cluster.wait_for("/v1/vms", lambda _: is_in_set(vm, node, "leased"), "a lease")
     for host, step in ((node.host, "+1 hour"), (vm.standby.host, "-1 hour")):
         assert isinstance(host, KernelHost)

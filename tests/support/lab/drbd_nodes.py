@@ -39,7 +39,9 @@ pidof libvirtd >/dev/null || libvirtd --daemon
 cd "$4"
 shift 4
 # One session has all processes. The guard imports no features, and keeps a command line by which tests find it.
-setsid sh -c '"$1" -m girginosvm guard & "$@" raft & "$@" agent &' sh "$@" >>/var/log/girginosvm.log 2>&1 </dev/null &
+# It has the priority of its unit: otherwise it misses its time limits while a QEMU starts on the only processor.
+setsid sh -c 'nice -n -20 "$1" -m girginosvm guard & "$@" raft & "$@" agent &' sh "$@" \\
+    >>/var/log/girginosvm.log 2>&1 </dev/null &
 echo $! >/run/girginosvm.pid
 """
 PATIENT_RELEASE = "tests.support.lab.patient_release"

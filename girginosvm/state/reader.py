@@ -10,9 +10,9 @@ import contextlib
 import math
 import queue
 import time
-import weakref
 from collections.abc import Callable, Hashable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -63,6 +63,17 @@ _MAX_CACHED: Final = 32
 # interpreter lock anyway. A read that has waited this long opens another, which is closed after a time without that.
 _WAIT_FOR_CONNECTION_S: Final = 0.01
 _KEEP_CONNECTIONS_S: Final = 10.0
+# The one task whose reads have no deadline, or True for every task that inherits this value.
+_patient_task: Final[ContextVar[asyncio.Task[Any] | bool | None]] = ContextVar("patient_task", default=False)
+
+
+def lift_read_deadline(*, with_subtasks: bool = False) -> None:
+    """Let all further reads of the current task take as long as they need.
+
+    On a busy host, any read can wait longer than its deadline. Use this in a task whose failure would end the process
+    or an operation. Tasks that it starts keep the deadline, unless ``with_subtasks`` is set.
+    """
+    _patient_task.set(with_subtasks or asyncio.current_task())
 
 
 class Reader(Database):
@@ -154,15 +165,6 @@ class ReaderPool:
         self._inline_deadline_s = 0.0
         self._cache: dict[Hashable, Any] = {}
         self._cache_version = -1
-        self._patient_tasks: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()
-
-    def lift_deadline(self) -> None:
-        """Let all further reads of the current task take as long as they need. Tasks that it starts keep the deadline.
-
-        For a task whose failure would end the process: on a busy host, any read can wait longer than its deadline.
-        """
-        if task := asyncio.current_task():
-            self._patient_tasks.add(task)
 
     async def prepare(self) -> None:
         """Do the work that is needed once below the newest feature level, without a deadline.
@@ -220,7 +222,7 @@ class ReaderPool:
         threads.
         """
         loop = asyncio.get_running_loop()
-        if asyncio.current_task() in self._patient_tasks:
+        if _patient_task.get() in (True, asyncio.current_task()):
             return await loop.run_in_executor(self._threads, self._run_in_thread, fetch, math.inf)
         deadline = time.monotonic() + deadline_s
         too_slow = Unavailable(

@@ -60,7 +60,7 @@ from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
 from girginosvm.raft.subscriptions import TablesChanged
 from girginosvm.state.later_tables import LaterTables
-from girginosvm.state.reader import Reader, ReaderPool
+from girginosvm.state.reader import Reader, ReaderPool, lift_read_deadline
 
 RESTART: Final = -1
 _RAFT_RESTART_TIMEOUT_S: Final = 10.0
@@ -159,7 +159,7 @@ class Agent:
         self._stop.set()
 
     async def _serve(self, group: asyncio.TaskGroup) -> None:
-        self._readers.lift_deadline()
+        lift_read_deadline()
         await self._changes.get()  # the first message: the Raft process has the database and the member id ready
         self._database = self._database_inode()
         if path_checks.exists(self._config.path("join", "ready")):

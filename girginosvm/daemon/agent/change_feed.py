@@ -12,7 +12,7 @@ from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.agent.own_changes import OwnChanges, own_changes
 from girginosvm.http.events import AppliedChange, EventHub
 from girginosvm.raft.subscriptions import TablesChanged
-from girginosvm.state.reader import ReaderPool
+from girginosvm.state.reader import ReaderPool, lift_read_deadline
 from girginosvm.state.sqlite import SqliteError
 
 
@@ -48,7 +48,7 @@ class ChangeFeed:
 
         Takes all queued changes at once, so that each receiver is woken up once for all of them.
         """
-        self._readers.lift_deadline()
+        lift_read_deadline()
         while True:
             changes = [await self._changes.get()]
             while not self._changes.empty():

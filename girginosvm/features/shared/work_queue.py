@@ -12,6 +12,7 @@ from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem,
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.watches import EVERYTHING, PendingChanges
+from girginosvm.state.reader import lift_read_deadline
 
 _BACKOFF_MIN_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 60.0
@@ -136,6 +137,7 @@ class WorkQueue:
             self._trigger()
 
     async def _run(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
+        lift_read_deadline(with_subtasks=True)  # a round is simply repeated, but a migration or a backup would fail
         try:
             await work()
             self._failures.pop(subject, None)

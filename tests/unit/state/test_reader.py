@@ -6,13 +6,15 @@ import asyncio
 import threading
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import apsw
 import pytest
 
 from girginosvm.core.errors import NotFound, Unavailable
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state import sqlite as dbs
-from girginosvm.state.reader import Reader, ReaderPool
+from girginosvm.state.reader import Reader, ReaderPool, lift_read_deadline
 
 LONG = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?) SELECT count(*) AS i FROM n"
 
@@ -141,10 +143,27 @@ def test_fetch_all_returns_rows_as_dictionaries(tmp_path: Path) -> None:
 
 
 async def test_lifted_deadline_counts_for_its_own_task_only(database: Database) -> None:
-    database.readers.lift_deadline()
+    lift_read_deadline()
     assert await database.readers.read(database.count(300_000), deadline_s=0) == 300_000
     with pytest.raises(Unavailable, match="took longer than 0 s"):
         await asyncio.create_task(database.readers.read(database.count(300_000), deadline_s=0))
+
+
+async def test_work_of_a_reconciler_waits_for_slow_reads_but_its_round_does_not(database: Database) -> None:
+    counts = []
+
+    async def read() -> None:
+        counts.append(await database.readers.read(database.count(300_000), deadline_s=0))
+
+    async def work() -> None:
+        await read()
+        await asyncio.create_task(read())
+
+    async with asyncio.TaskGroup() as group:
+        WorkQueue(group, lambda: None, Mock(), backoff_s=0).submit("vm", work)
+    assert counts == [300_000, 300_000]
+    with pytest.raises(Unavailable, match="took longer than 0 s"):
+        await read()
 
 
 async def test_further_connections_are_open_only_while_reads_wait_for_one(database: Database, monkeypatch) -> None:

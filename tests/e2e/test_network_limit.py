@@ -1,6 +1,8 @@
 """The limit for the network of a VM, on a host with Debian's kernel: this machine's own may lack what tc needs for it.
 
-Without hardware virtualization the guest is emulated twice, and boots in minutes.
+Without hardware virtualization on this machine, the host is emulated, and runs the guest with KVM and vhost-net.
+A guest that is emulated twice needs over a quarter of an hour to boot. The host has one processor: with two emulated
+ones, a guest under KVM resets itself under unlimited traffic.
 """
 
 import sys
@@ -9,7 +11,8 @@ from collections.abc import Iterator
 import pytest
 
 from girginosvm.features.vm.vm.desired_state import tap_name
-from tests.support.lab.drbd_nodes import EmulatedNode
+from tests.support.lab import kvm
+from tests.support.lab.drbd_nodes import EmulatedNode, KvmNode
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.namespaces import wait_until
 from tests.support.lab.traffic_guest import traffic_image
@@ -42,9 +45,8 @@ for port, offset in ((5001, 120), (5002, 128)):  # tcpi_bytes_acked, tcpi_bytes_
 def node() -> Iterator[EmulatedNode]:
     image = traffic_image()
     with KernelHosts(0) as hosts:
-        node = EmulatedNode(hosts.state, hosts.switch, 1, memory_mib=2048)
-        # With one processor, the agent and QEMU's timers leave the guest half of it. Without ACPI, only sockets count.
-        node.kernel.board_options += ("-smp", "2,sockets=2")
+        kind = EmulatedNode if kvm.is_usable() else KvmNode
+        node = kind(hosts.state, hosts.switch, 1, memory_mib=2048)
         try:
             node.boot()
             wait_until(node.is_ready, 600, "the node")

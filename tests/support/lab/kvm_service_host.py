@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 from typing import Any, Final
 
-from tests.support.lab.booted_host import CHECKOUT, PYTHON, BootedHost
+from tests.support.lab.booted_host import BOOT_OPTIONS, CHECKOUT, PYTHON, BootedHost
 from tests.support.lab.kvm_host import AMD_PROCESSOR
 
 _PACKAGE: Final = Path(__file__).parents[3] / "packaging/rpm"
@@ -34,6 +34,7 @@ class KvmServiceHost(BootedHost):
     """udev loads the module of KVM. A test starts girginosvm.service itself."""
 
     boot_timeout_s = 900
+    kernel_options = f"{BOOT_OPTIONS} apparmor=0"  # AlmaLinux has none, and the RPM no rules for it
 
     def install(self) -> None:
         """Create QEMU's user and the directories of girginosvm."""

@@ -65,7 +65,7 @@ class BootedHost(KernelHost):
     """Its two empty disks are /dev/vda and /dev/vdb."""
 
     boot_timeout_s = 400
-    kernel_options = BOOT_OPTIONS
+    kernel_command_line = BOOT_OPTIONS
 
     def _start_machine(self) -> None:
         system = f"{self._system_drive()},if=none,id=system,cache=unsafe"
@@ -85,7 +85,7 @@ class BootedHost(KernelHost):
 
     def _boot_options(self) -> tuple[str, ...]:
         (kernel,) = target_system().glob("boot/vmlinuz-*")
-        return "-kernel", str(kernel), "-append", self.kernel_options
+        return "-kernel", str(kernel), "-append", self.kernel_command_line
 
     def _has_usable_kvm(self) -> bool:
         return kvm.is_usable()

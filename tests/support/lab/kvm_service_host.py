@@ -34,7 +34,7 @@ class KvmServiceHost(BootedHost):
     """udev loads the module of KVM. A test starts girginosvm.service itself."""
 
     boot_timeout_s = 900
-    kernel_options = f"{BOOT_OPTIONS} apparmor=0"  # AlmaLinux has none, and the RPM no rules for it
+    kernel_command_line = f"{BOOT_OPTIONS} apparmor=0"  # AlmaLinux has none, and the RPM no rules for it
 
     def install(self) -> None:
         """Create QEMU's user and the directories of girginosvm."""

@@ -34,7 +34,8 @@ class KvmServiceHost(BootedHost):
     """udev loads the module of KVM. A test starts girginosvm.service itself."""
 
     boot_timeout_s = 900
-    kernel_command_line = f"{BOOT_OPTIONS} apparmor=0"  # AlmaLinux has none, and the RPM no rules for it
+    # AlmaLinux has no AppArmor. Debian's kernel would then turn on SELinux, for which this host has no policy.
+    kernel_command_line = f"{BOOT_OPTIONS} apparmor=0 selinux=0"
 
     def install(self) -> None:
         """Create QEMU's user and the directories of girginosvm."""

@@ -34,8 +34,8 @@ class KvmServiceHost(BootedHost):
     """udev loads the module of KVM. A test starts girginosvm.service itself."""
 
     boot_timeout_s = 900
-    # AlmaLinux has no AppArmor. Debian's kernel would then turn on SELinux, for which this host has no policy.
-    kernel_command_line = f"{BOOT_OPTIONS} apparmor=0 selinux=0"
+    # Neither AppArmor, which AlmaLinux lacks, nor SELinux, for which this host has no policy.
+    kernel_command_line = f"{BOOT_OPTIONS} lsm=landlock,lockdown,yama,bpf"
 
     def install(self) -> None:
         """Create QEMU's user and the directories of girginosvm."""

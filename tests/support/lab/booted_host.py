@@ -65,7 +65,7 @@ class BootedHost(KernelHost):
     """Its two empty disks are /dev/vda and /dev/vdb."""
 
     boot_timeout_s = 400
-    kernel_command_line = BOOT_OPTIONS
+    kernel_command_line = BOOT_OPTIONS  # not ``kernel_options``, which TpmHost replaces with options without a root
 
     def _start_machine(self) -> None:
         system = f"{self._system_drive()},if=none,id=system,cache=unsafe"

@@ -34,6 +34,8 @@ class MarkedVm:
         cluster.api.call("POST", "/v1/pools", {"name": "xfs", "path": "/srv/xfs"})
         cluster.api.call("POST", "/v1/pools", {"name": "thin", "volume_group": "vg0", "thin_pool": "tp0"})
         cluster.api.call("POST", "/v1/pools", {"name": "thick", "volume_group": "vg0"})
+        for pool in ("xfs", "thin", "thick"):
+            cluster.wait_for_pool(pool)
         cluster.api.call("POST", "/v1/networks", {"name": "lab", "bridge": "br-vsw", "cidr": "10.78.0.0/24"})
         cluster.nodes["h1"].upload_image("counter", build_cached("counter.qcow2", (GUEST,), build_guest))
         settings = {"memory_mb": 96, "disk_gb": 1, "pool": "xfs", "network": "lab", "start": False}

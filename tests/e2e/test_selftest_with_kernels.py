@@ -48,11 +48,7 @@ def cluster() -> Iterator[KernelCluster]:
         cluster.api.call("POST", "/v1/pools", {"name": "thin", "volume_group": "vg1", "thin_pool": "tp0"})
         cluster.api.call("POST", "/v1/pools", {"name": "thick", "volume_group": "vg0"})
         for pool in ("thick", "thin"):
-            cluster.wait_for(
-                f"/v1/pools/{pool}",
-                lambda found: sum(bool(each["capacity_bytes"]) for each in found["nodes"]) == 2,
-                pool,
-            )
+            cluster.wait_for_pool(pool)
         cluster.api.call("DELETE", "/v1/pools/default")  # each pool takes minutes here
         cluster.api.call("POST", PATH, {})
         yield cluster

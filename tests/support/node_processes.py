@@ -34,13 +34,13 @@ REQUEST_TIMEOUT_S = 20
 class UnixConnection(http.client.HTTPConnection):
     """HTTP over a Unix socket."""
 
-    def __init__(self, path: Path) -> None:
-        super().__init__("localhost", timeout=REQUEST_TIMEOUT_S)
+    def __init__(self, path: Path, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        super().__init__("localhost", timeout=timeout_s)
         self._path = str(path)
 
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.sock.settimeout(REQUEST_TIMEOUT_S)
+        self.sock.settimeout(self.timeout)
         self.sock.connect(self._path)
 
 
@@ -53,6 +53,8 @@ def create_qcow2(path: Path, size_mib: int = 64, *, full: bool = False) -> Path:
 
 class LocalApi:
     """A client of the agent's Unix socket under ``root``, with the rights of the user root."""
+
+    request_timeout_s = REQUEST_TIMEOUT_S
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -75,7 +77,7 @@ class LocalApi:
         data = body if isinstance(body, bytes) else json.dumps(body) if body is not None else None
         if isinstance(body, bytes):
             headers["Content-Type"] = "application/octet-stream"
-        connection = UnixConnection(self.root / "run/girginosvm/agent.sock")
+        connection = UnixConnection(self.root / "run/girginosvm/agent.sock", self.request_timeout_s)
         try:
             connection.request(method, path, data, headers)
             answer = connection.getresponse()
@@ -87,7 +89,7 @@ class LocalApi:
 
     def get_bytes(self, path: str) -> tuple[int, bytes]:
         """Return status and raw body of one GET."""
-        connection = UnixConnection(self.root / "run/girginosvm/agent.sock")
+        connection = UnixConnection(self.root / "run/girginosvm/agent.sock", self.request_timeout_s)
         try:
             connection.request("GET", path)
             answer = connection.getresponse()

@@ -45,6 +45,7 @@ setsid sh -c 'nice -n -20 "$1" -m girginosvm guard & "$@" raft & "$@" agent &' s
 echo $! >/run/girginosvm.pid
 """
 PATIENT_RELEASE = "tests.support.lab.patient_release"
+REQUEST_TIMEOUT_S = 60  # for each request that an emulated host may have to answer
 
 
 class DrbdNode:
@@ -97,8 +98,9 @@ class DrbdNode:
         self.host.run("nft", f"table ip lab {{ chain disks {{ type nat hook output priority 0; {rule}; }}; }}")
 
     def _curl(self, path: str, *options: str) -> Any:
-        curl = ("curl", "-sS", "--max-time", "60", "--unix-socket", f"{self.root}/run/girginosvm/agent.sock")
-        done = self.host.run(*curl, *options, f"http://node{path}", check=False, timeout=90)
+        socket = f"{self.root}/run/girginosvm/agent.sock"
+        curl = ("curl", "-sS", "--max-time", str(REQUEST_TIMEOUT_S), "--unix-socket", socket)
+        done = self.host.run(*curl, *options, f"http://node{path}", check=False, timeout=REQUEST_TIMEOUT_S + 30)
         return {} if done.returncode or not done.stdout else json.loads(done.stdout)
 
 

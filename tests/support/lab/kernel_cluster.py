@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.host_logs import HostLogs, files
-from tests.support.lab.drbd_nodes import PATIENT_RELEASE, DrbdNode, SplitNode
+from tests.support.lab.drbd_nodes import PATIENT_RELEASE, REQUEST_TIMEOUT_S, DrbdNode, SplitNode
 from tests.support.lab.kernel_host import compile_sources
 from tests.support.lab.kernel_network import SWITCH_ADDRESS, ReplicationSwitch
 from tests.support.lab.lab_node import CHECKOUT
@@ -52,6 +52,7 @@ class KernelCluster(Startable):
             node.source, node.has_small_disks = source, has_small_disks
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
+        self.api.request_timeout_s = REQUEST_TIMEOUT_S  # the witness passes a join and each change on to the hosts
         self._witness: subprocess.Popen[bytes] | None = None
         self._witness_logs = HostLogs("witness", files(self._witness_root, "log"))
 
@@ -99,6 +100,14 @@ class KernelCluster(Startable):
                 raise LabError(f"waited {_TIMEOUT_S} s for {what}; last answer: {str(answer)[:2000]}")
             time.sleep(_PAUSE_S)
         return answer
+
+    def wait_for_pool(self, name: str) -> None:
+        """Wait until each node has measured a new pool. Before that, the pool takes no disk."""
+        self.wait_for(
+            f"/v1/pools/{name}",
+            lambda pool: sum(bool(each["capacity_bytes"]) for each in pool["nodes"]) == len(self.nodes),
+            f"the capacity of pool {name}",
+        )
 
     def request(self, path: str, **body: Any) -> Any:
         """Repeat a request until the nodes have reported what it needs. Returns the answer."""

@@ -4,13 +4,11 @@ Such hosts are slow, and need an idle machine.
 So one VM goes through all changes, and each test continues where the one before has ended.
 """
 
-from functools import partial
-
 import pytest
 
 from girginosvm.core.parsing.units import MIB
 from tests.support.lab import kernel_cluster
-from tests.support.lab.drbd_nodes import LvmNode
+from tests.support.lab.drbd_nodes import PatientNode
 from tests.support.lab.guest_image import build_cached
 from tests.support.lab.kernel_cluster import GUEST, KernelCluster, build_guest
 from tests.support.lab.kernel_host import DATA_DISKS
@@ -39,8 +37,7 @@ class MarkedVm:
         for pool in ("xfs", "thin", "thick"):
             cluster.wait_for_pool(pool)
         cluster.api.call("POST", "/v1/networks", {"name": "lab", "bridge": "br-vsw", "cidr": "10.78.0.0/24"})
-        image = build_cached("quick-counter.qcow2", (GUEST,), partial(build_guest, fills_memory=False))
-        cluster.nodes["h1"].upload_image("counter", image)
+        cluster.nodes["h1"].upload_image("counter", build_cached("counter.qcow2", (GUEST,), build_guest))
         settings = {"memory_mb": 96, "disk_gb": 1, "pool": "xfs", "network": "lab", "start": False}
         self.path = "/v1/vms/" + cluster.run("/v1/vms", name="web", image="counter", node="h1", **settings)["vm"]
         self.do("disks", size_gb=1, pool="thin")
@@ -78,7 +75,7 @@ class MarkedVm:
 
 @pytest.fixture(scope="module")
 def vm():
-    with KernelCluster(LvmNode, has_small_disks=True) as cluster, pytest.MonkeyPatch.context() as patch:
+    with KernelCluster(PatientNode, has_small_disks=True) as cluster, pytest.MonkeyPatch.context() as patch:
         patch.setattr(kernel_cluster, "_TIMEOUT_S", 900)  # `ha protect` writes both disks through DRBD
         yield MarkedVm(cluster)
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.lab import kernel_cluster
 from tests.support.lab.acceptance import lines
-from tests.support.lab.drbd_nodes import LvmNode
+from tests.support.lab.drbd_nodes import PatientNode
 from tests.support.lab.kernel_cluster import KernelCluster
 from tests.support.lab.kernel_host import DATA_DISKS
 
@@ -27,9 +27,9 @@ vgcreate vg1 {DATA_DISKS[1]}; lvcreate --type thin-pool --size 5g --poolmetadata
 STEPS = ("create", "console", "flush", "snapshot", "migration", "replication", "handover", "resize", "delete")
 
 
-class NodeWithoutUefi(LvmNode):
+class NodeWithoutUefi(PatientNode):
     start_script = "[ ! -d /usr/share/qemu/firmware ] || mount -t tmpfs none /usr/share/qemu/firmware" + (
-        LvmNode.start_script
+        PatientNode.start_script
     )
 
     def __init__(self, *arguments) -> None:

@@ -24,7 +24,7 @@ from tests.support.lab.kvm_host import QEMU_CONF, KvmHost
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, LabNode
 from tests.support.lab.namespaces import wait_until
-from tests.support.lab.patient_release import RARE_PASSES, SMALL_DISKS
+from tests.support.lab.patient_release import SMALL_DISKS
 from tests.support.lab.remote_drbd_release import DRBD_ADDRESS, NUMBER_OFFSET
 from tests.support.lab.remote_replicas import start_service
 from tests.support.lab.warm_standbys import vm_pids
@@ -131,13 +131,6 @@ class PatientNode(EmulatedNode):
     """Its agent waits longer for pools and standby nodes."""
 
     module = PATIENT_RELEASE
-
-
-class LvmNode(PatientNode):
-    """Its routine passes are rare, since each one that measures an LVM pool takes many seconds."""
-
-    def variables(self) -> tuple[str, ...]:
-        return (*super().variables(), f"{RARE_PASSES}=1")
 
 
 class KvmNode(EmulatedNode):

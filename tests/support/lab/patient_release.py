@@ -2,9 +2,6 @@
 
 Emulated DRBD copies only a few MiB a second, and no request can ask for a disk below 1 GiB. So the variable
 ``SMALL_DISKS`` makes disks smaller. The Raft process of each member needs it, because each one computes the sizes.
-
-The routine passes of the reconcilers cost a real host about 2 % of a core, and a slow emulated host half of its only
-one. With LVM pools to measure, they leave no time for requests. So the variable ``RARE_PASSES`` makes them rarer.
 """
 
 import os
@@ -13,8 +10,6 @@ import sys
 from girginosvm.__main__ import main
 from girginosvm.core.parsing.units import MIB
 from girginosvm.daemon import supervisor
-from girginosvm.daemon.agent import controllers
-from girginosvm.daemon.reconcilers import doctor_findings
 from girginosvm.features.administration.cluster_selftest import vm_steps
 from girginosvm.features.shared import work_queue
 from girginosvm.features.vm.hardware import disks
@@ -23,25 +18,10 @@ from girginosvm.features.vm.vm import service
 
 SMALL_DISKS = "LAB_SMALL_DISKS"
 SMALL_GIB = 128 * MIB  # more than the 64 MiB from which the acceptance test enlarges its disks
-RARE_PASSES = "LAB_RARE_PASSES"
-_INTERVAL_FACTOR = 6
-
-
-class _RareController(controllers.Controller):
-    """Changes still start a pass at once. The reconciler ``node`` keeps its interval, because it sends heartbeats."""
-
-    def __init__(self, reconciler, *arguments):
-        if reconciler.resync_s >= controllers._MIN_ROUTINE_INTERVAL_S and reconciler.name != "node":
-            reconciler.resync_s *= _INTERVAL_FACTOR
-        super().__init__(reconciler, *arguments)
-
 
 if __name__ == "__main__":
     work_queue.MIN_PATIENCE_S = raw_disks._STANDBY_WAIT_S = 60.0
     if SMALL_DISKS in os.environ:
         service.GIB = disks.GIB = vm_steps.GIB = SMALL_GIB
-    if RARE_PASSES in os.environ:
-        controllers.Controller = _RareController
-        doctor_findings._INTERVAL_MS *= _INTERVAL_FACTOR
     supervisor.own_command = lambda *arguments: [sys.executable, "-m", __spec__.name, *arguments]  # for `agent --dev`
     sys.exit(main())

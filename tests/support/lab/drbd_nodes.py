@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support import fork_client
+from tests.support.lab import kvm, slow_motion
 from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.kernel_network import ReplicationSwitch
 from tests.support.lab.kvm_host import QEMU_CONF, KvmHost
@@ -113,6 +114,8 @@ class EmulatedNode(DrbdNode):
 
     def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 1024) -> None:
         self.host = self.kernel = self.host_kind(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
+        if self.host_kind is KernelHost and not kvm.is_usable():
+            self.kernel.slowdown = slow_motion.FACTOR
         self.root = Path("/")
 
     def boot(self) -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.host_logs import HostLogs, files
+from tests.support.lab import slow_motion
 from tests.support.lab.drbd_nodes import PATIENT_RELEASE, REQUEST_TIMEOUT_S, DrbdNode, SplitNode
 from tests.support.lab.kernel_host import compile_sources
 from tests.support.lab.kernel_network import SWITCH_ADDRESS, ReplicationSwitch
@@ -50,9 +51,11 @@ class KernelCluster(Startable):
         self.nodes = {f"h{number}": kind(self._state, self.switch, number) for number in range(1, node_count + 1)}
         for node in self.nodes.values():
             node.source, node.has_small_disks = source, has_small_disks
+        self.slowdown = self.nodes["h1"].kernel.slowdown
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
-        self.api.request_timeout_s = REQUEST_TIMEOUT_S  # the witness passes a join and each change on to the hosts
+        # The witness passes a join and each change on to the hosts.
+        self.api.request_timeout_s = REQUEST_TIMEOUT_S * self.slowdown
         self._witness: subprocess.Popen[bytes] | None = None
         self._witness_logs = HostLogs("witness", files(self._witness_root, "log"))
 
@@ -69,7 +72,7 @@ class KernelCluster(Startable):
             list(threads.map(lambda node: node.boot(), self.nodes.values()))
         self._start_witness()
         for name, node in self.nodes.items():
-            wait_until(node.is_ready, _TIMEOUT_S, name)
+            wait_until(node.is_ready, _TIMEOUT_S * self.slowdown, name)
         first = self.nodes["h1"]
         center = f"https://{first.host.address}:1996"
         joining: tuple[tuple[Callable[..., Any], str, dict[str, bool]], ...] = (
@@ -94,11 +97,11 @@ class KernelCluster(Startable):
 
     def wait_for(self, path: str, condition: Callable[[Any], object], what: str) -> Any:
         """Repeat a GET request until ``condition`` accepts its answer, and return that."""
-        deadline = time.monotonic() + _TIMEOUT_S
+        deadline = time.monotonic() + _TIMEOUT_S * self.slowdown
         while not condition(answer := self.api.call("GET", path)):
             if time.monotonic() > deadline:
                 raise LabError(f"waited {_TIMEOUT_S} s for {what}; last answer: {str(answer)[:2000]}")
-            time.sleep(_PAUSE_S)
+            time.sleep(_PAUSE_S * self.slowdown)
         return answer
 
     def wait_for_pool(self, name: str) -> None:
@@ -112,7 +115,7 @@ class KernelCluster(Startable):
     def request(self, path: str, **body: Any) -> Any:
         """Repeat a request until the nodes have reported what it needs. Returns the answer."""
         answer: dict[str, Any] = {}
-        deadline = time.monotonic() + _REFUSAL_S
+        deadline = time.monotonic() + _REFUSAL_S * self.slowdown
 
         def is_accepted(_: Any) -> bool:
             answer.update(self._call_witness("POST", path, body))
@@ -149,8 +152,9 @@ class KernelCluster(Startable):
         etc.mkdir(parents=True, exist_ok=True)
         (etc / "girginosvm.toml").write_text(f'address = "{SWITCH_ADDRESS}"\nnode_name = "witness"\nwitness = true\n')
         first = self.nodes["h1"]  # the witness applies the same log, so it needs the same sizes of disks
-        python = ("env", f"PYTHONPATH={self._source}", *first.variables(), sys.executable)
-        module = PATIENT_RELEASE if first.has_small_disks else "girginosvm"
+        clocks = slow_motion.variables() if self.slowdown > 1 else ()
+        python = ("env", f"PYTHONPATH={self._source}", *first.variables(), *clocks, sys.executable)
+        module = PATIENT_RELEASE if first.has_small_disks or clocks else "girginosvm"
         argv = (*python, "-m", module, "agent", "--dev", "--root", str(self._witness_root))
         with (self._witness_root / "log").open("ab") as log:
             self._witness = subprocess.Popen(

@@ -16,10 +16,11 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 from tests.support import fork_client
-from tests.support.lab import kvm
+from tests.support.lab import kvm, slow_motion
 from tests.support.lab.kernel_agent_client import AgentClient
 from tests.support.lab.kernel_image import kernel_directory
 from tests.support.lab.kernel_logs import KernelLogs
@@ -54,6 +55,7 @@ class KernelHost(Startable):
     has_full_kernel = False
     kernel_options = KERNEL_OPTIONS
     board_options: tuple[str, ...] = ("-machine", "pc,hpet=off")
+    slowdown = 1  # or slow_motion.FACTOR
 
     def __init__(
         self, state: Path, switch: ReplicationSwitch, name: str, *, memory_mib: int = 768, data_gib: int = 8
@@ -96,8 +98,10 @@ class KernelHost(Startable):
 
     def wait_ready(self) -> None:
         """Wait until the host runs commands."""
-        if self._agent is None or not self._agent.wait_ready(self.boot_timeout_s):
+        if self._agent is None or not self._agent.wait_ready(self.boot_timeout_s * self.slowdown):
             raise LabError(f"{self.name} did not start:\n{self.console()}")
+        if self.slowdown > 1:
+            self.run("date", f"--set=@{slow_motion.wall_s(time.time()):.3f}")
 
     def console(self) -> str:
         """What the host has written to its console since its last start."""
@@ -124,7 +128,7 @@ class KernelHost(Startable):
         if self._agent is None:
             raise LabError(f"{self.name} is off")
         command = [str(argument) for argument in argv]
-        completed = self._agent.run(command, stdin, timeout)
+        completed = self._agent.run(command, stdin, timeout * self.slowdown)
         if completed is None:
             raise LabError(f"{self.name}: {' '.join(command)} did not end within {timeout:g} s\n{self.console()}")
         if check and completed.returncode:
@@ -160,6 +164,8 @@ class KernelHost(Startable):
             "modules": kernel / "modules",
         }
         command_line = " ".join([self.kernel_options, *(f"lab_{name}={value}" for name, value in settings.items())])
+        if self.slowdown > 1:
+            command_line += f" {slow_motion.kernel_option()}"
         memory = f"memory-backend-memfd,id=memory,share=on,size={self._memory_mib}M"
         return (
             *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", *self.board_options),

@@ -15,11 +15,13 @@ from girginosvm.features.shared import work_queue
 from girginosvm.features.vm.hardware import disks
 from girginosvm.features.vm.snapshot import raw_disks
 from girginosvm.features.vm.vm import service
+from tests.support.lab import slow_motion
 
 SMALL_DISKS = "LAB_SMALL_DISKS"
 SMALL_GIB = 128 * MIB  # more than the 64 MiB from which the acceptance test enlarges its disks
 
 if __name__ == "__main__":
+    slow_motion.slow_down_if_asked()
     work_queue.MIN_PATIENCE_S = raw_disks._STANDBY_WAIT_S = 60.0
     if SMALL_DISKS in os.environ:
         service.GIB = disks.GIB = vm_steps.GIB = SMALL_GIB

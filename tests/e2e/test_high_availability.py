@@ -113,7 +113,7 @@ def test_gap_that_is_shorter_than_dead_after_restarts_nothing(vm: CountingVm) ->
     node, pids = vm.node, vm.node.qemu_pids()
     vm.cluster.api.call("POST", "/v1/ha/arm", {"dead_after": "5s"})  # the lab needs time to change its links
     node.isolate()
-    time.sleep(0.5)
+    time.sleep(0.5 * vm.cluster.slowdown)
     vm.cluster.switch.restore_links()
     counts = vm.wait_for_write(node)
     vm.wait_until_protected()
@@ -133,7 +133,7 @@ def test_step_of_a_clock_restarts_nothing(vm: CountingVm) -> None:
         assert isinstance(host, KernelHost)
         for change in (step, f"{step} ago"):
             host.run("date", "--set", change)
-            time.sleep(8)  # longer than a lease
+            time.sleep(8 * vm.cluster.slowdown)  # longer than a lease
             vm.wait_for_write(node)
             assert is_in_set(vm, node, "leased")
     assert (node.qemu_pids(), vm.cluster.api.call("GET", "/v1/ha/history")["items"]) == (pids, before)

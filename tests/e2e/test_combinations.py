@@ -139,7 +139,14 @@ def test_running_replicated_vm_is_cloned_into_another_pool(vm):
 
 
 def test_deletion_leaves_no_volume(vm):
+    """The clone of a protected VM is protected, too. So it gets copies of its own."""
     vm.cluster.api.call("DELETE", vm.path, {"purge": True, "force": True})
+    vm.cluster.wait_for(
+        "/v1/replicas",
+        lambda reply: [(row["vm"], row["disk"]) for row in reply["items"]] == [("copy", "up-to-date")] * 2,
+        "only the copies of the clone",
+    )
+    vm.cluster.api.call("DELETE", "/v1/vms/copy", {"purge": True, "force": True})
     vm.cluster.wait_for("/v1/replicas", lambda reply: not reply["items"], "no copies")
     vm.cluster.wait_for("/v1/disks", lambda reply: not reply["items"], "no retained disks")
     for node in vm.cluster.nodes.values():

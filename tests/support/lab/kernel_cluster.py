@@ -51,7 +51,7 @@ class KernelCluster(Startable):
         self.nodes = {f"h{number}": kind(self._state, self.switch, number) for number in range(1, node_count + 1)}
         for node in self.nodes.values():
             node.source, node.has_small_disks = source, has_small_disks
-        self.slowdown = self.nodes["h1"].kernel.slowdown
+        self.slowdown = max((node.kernel.slowdown for node in self.nodes.values()), default=1)
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
         # The witness passes a join and each change on to the hosts.

@@ -49,7 +49,7 @@ def measure() -> None:
 
 def fail_over(vm: CountingVm, *, leads: bool) -> dict[str, float]:
     old, standby, cluster = vm.node, vm.standby, vm.cluster
-    _choose_leader(cluster, old.host.name if leads else "witness")
+    cluster.choose_leader(old.host.name if leads else "witness")
     wait_until(lambda: has_warm_standby(standby.host, vm.id), 60, "the warm standby")
     time.sleep(SETTLE_S)
     pids, fault_s = old.qemu_pids(), time.time()
@@ -74,13 +74,6 @@ def fail_over(vm: CountingVm, *, leads: bool) -> dict[str, float]:
         "  without that": running_s - drbd_s,
         "to the open network": seconds_after(decision["network_open_at"], fault_s),
     }
-
-
-def _choose_leader(cluster: KernelCluster, leader: str) -> None:
-    """Make a node the leader. The preference ends again, since it would delay the other nodes in an election."""
-    cluster.api.call("POST", "/v1/membership/lead", {"node": leader, "order": "first"})
-    cluster.wait_for("/v1/membership", lambda status: status["leader"] == leader, f"{leader} to lead")
-    cluster.api.call("POST", "/v1/membership/lead", {"node": leader, "order": "any"})
 
 
 def resumed_after_s(host: LabHost, fault_s: float) -> float:

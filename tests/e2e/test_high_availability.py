@@ -195,9 +195,8 @@ def test_stopped_vm_moves_and_starts_there_with_its_last_write(vm: CountingVm) -
     assert vm.wait_for_write(target)[0] > last
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("stage", ["requested", "two-primaries", "two-processes"])
-def test_link_that_fails_during_migration_leaves_one_vm_with_its_writes(vm: CountingVm, stage: str) -> None:
+def cut_link_during_migration(vm: CountingVm, stage: str) -> str:
+    """Begin a migration, and separate its two hosts. Both still reach the witness. Returns the operation's path."""
     cluster, source, target = vm.cluster, vm.node, vm.standby
     path = f"/v1/operations/{cluster.request(f'/v1/vms/{vm.id}/migrate', bandwidth_mib_s=1)['operation']}"
     conditions = {
@@ -209,6 +208,15 @@ def test_link_that_fails_during_migration_leaves_one_vm_with_its_writes(vm: Coun
         "sh", "-c", f"until {conditions[stage]}; do sleep 0.3; done", timeout=120
     )
     cluster.switch.partition((source.host.name, source.kernel.name), (target.host.name, target.kernel.name))
+    return path
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("stage", ["requested", "two-primaries", "two-processes"])
+def test_link_that_fails_during_migration_leaves_one_vm_with_its_writes(vm: CountingVm, stage: str) -> None:
+    cluster, source, target = vm.cluster, vm.node, vm.standby
+    cluster.choose_leader(source.host.name)  # a source that loses the leader as well loses its VM; see the next test
+    path = cut_link_during_migration(vm, stage)
     last = vm.counts(source)[-1]
     cluster.wait_for(
         "/v1/replicas", lambda reply: any(row["connection"] != "connected" for row in reply["items"]), "DRBD"
@@ -221,3 +229,17 @@ def test_link_that_fails_during_migration_leaves_one_vm_with_its_writes(vm: Coun
     assert counts[-1] > last
     assert counts == sorted(set(counts))
     assert vm.standby.qemu_pids() == []
+
+
+@pytest.mark.soak
+def test_migrating_vm_fails_over_when_its_source_loses_the_target_that_leads(vm: CountingVm) -> None:
+    cluster, source, target = vm.cluster, vm.node, vm.standby
+    cluster.choose_leader(target.host.name)
+    path = cut_link_during_migration(vm, "two-primaries")
+    cluster.wait_for("/v1/vms", lambda _: vm.node is target, "the decision")
+    assert vm.wait_for_failover(target)["facts"]["rule"] == "fast"
+    assert vm.wait_for_write(target)[0] - vm.counts(source)[-1] in (1, 2)
+    cluster.switch.restore_links()
+    vm.wait_until_protected()
+    assert cluster.api.call("GET", path)["state"] == "failed"
+    assert (vm.node, source.qemu_pids()) == (target, [])

@@ -112,6 +112,12 @@ class KernelCluster(Startable):
             f"the capacity of pool {name}",
         )
 
+    def choose_leader(self, name: str) -> None:
+        """Make a node the leader. The preference ends again, since it would delay the other nodes in an election."""
+        self.api.call("POST", "/v1/membership/lead", {"node": name, "order": "first"})
+        self.wait_for("/v1/membership", lambda status: status["leader"] == name, f"{name} to lead")
+        self.api.call("POST", "/v1/membership/lead", {"node": name, "order": "any"})
+
     def request(self, path: str, **body: Any) -> Any:
         """Repeat a request until the nodes have reported what it needs. Returns the answer."""
         answer: dict[str, Any] = {}
